@@ -140,7 +140,7 @@ internal import Synchronization
   }
 
   func recordFailure(_ failure: ActorFailure) {
-    if let burst = self.state.withLock({ $0.recordTakingFreeTurn(failure) }) { self.startTurnTask(burst) }
+    if let burst = self.state.withLock({ $0.recordFailureAndClaimTurn(failure) }) { self.startTurnTask(burst) }
   }
 
   /// Takes the turn if the actor is idle, so that the sender can run the handler. Always false for async handlers.

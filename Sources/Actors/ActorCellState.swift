@@ -196,7 +196,7 @@ struct ActorCellState {
   /// Stores a failure for the next step.
   ///
   /// - Returns: the number of the task to start, if the turn was free.
-  mutating func recordTakingFreeTurn(_ failure: ActorFailure) -> TurnTaskNumber? {
+  mutating func recordFailureAndClaimTurn(_ failure: ActorFailure) -> TurnTaskNumber? {
     guard self.phase == .running else { return nil }
     let rare = self.ensureRareFields()
     if rare.failure == nil { rare.failure = failure }

@@ -70,7 +70,7 @@ internal import Synchronization
   ) async throws(AskError) -> Reply {
     if Task.isCancelled { throw .cancelled }
     guard patience > .zero else { throw .expired }
-    switch self.cell.runOrPostQuestion(request, message) {
+    switch self.cell.runOrPostAsk(request, message) {
     case .done(let result): return try result.get()
     case .waiting(let waiter):
       return try await waiter.waitForReply(within: patience)

@@ -34,7 +34,7 @@ package enum GroupBalance: Hashable, Sendable {
   package var membersInOfferOrder: [ActorRef<Message>] { self.group.membersInOfferOrder().map(Self.member) }
 
   /// The member that gets the next question.
-  @usableFromInline var memberForQuestion: ActorRef<Message>? { self.group.cellForQuestion.map(Self.member) }
+  @usableFromInline var memberForNextAsk: ActorRef<Message>? { self.group.cellForNextAsk.map(Self.member) }
 
   /// Sends to a member that has room. Never waits.
   ///
@@ -80,7 +80,7 @@ package enum GroupBalance: Hashable, Sendable {
     _ request: Request, within patience: Duration = ActorLimits.defaultAskTimeout,
     as message: (Ask<Request, Reply>) -> Message
   ) async throws(AskError) -> Reply {
-    guard let member = self.memberForQuestion else { throw .noMember }
+    guard let member = self.memberForNextAsk else { throw .noMember }
     return try await member.ask(request, within: patience, as: message)
   }
 }

@@ -22,7 +22,7 @@ package struct DeadLetter: Hashable, Sendable {
 /// The most recent dead letters.
 package final class DeadLetters: Sendable {
   private struct Ring {
-    var envelopes: [DeadLetter] = []
+    var letters: [DeadLetter] = []
     var count: UInt64 = 0
   }
 
@@ -38,19 +38,19 @@ package final class DeadLetters: Sendable {
   /// The stored dead letters, oldest first.
   package var all: [DeadLetter] {
     self.ring.withLock { ring in
-      guard ring.envelopes.count == self.storedLettersMax else { return ring.envelopes }
+      guard ring.letters.count == self.storedLettersMax else { return ring.letters }
       let start = Int(ring.count % UInt64(self.storedLettersMax))
-      return Array(ring.envelopes[start...] + ring.envelopes[..<start])
+      return Array(ring.letters[start...] + ring.letters[..<start])
     }
   }
 
   func add(to: ActorAddress, typeName: String, reason: DeadLetter.Reason) {
     self.ring.withLock { ring in
       let envelope = DeadLetter(sequence: ring.count + 1, to: to, typeName: typeName, reason: reason)
-      if ring.envelopes.count < self.storedLettersMax {
-        ring.envelopes.append(envelope)
+      if ring.letters.count < self.storedLettersMax {
+        ring.letters.append(envelope)
       } else {
-        ring.envelopes[Int(ring.count % UInt64(self.storedLettersMax))] = envelope
+        ring.letters[Int(ring.count % UInt64(self.storedLettersMax))] = envelope
       }
       ring.count += 1
     }

@@ -61,7 +61,7 @@ final class GroupMembers: Sendable {
   }
 
   /// The member that gets the next question.
-  var cellForQuestion: ActorCell? { self.membersInOfferOrder().first { !$0.isEndingOrEnded } }
+  var cellForNextAsk: ActorCell? { self.membersInOfferOrder().first { !$0.isEndingOrEnded } }
 
   /// Sends to the first member that has room.
   func offer(_ envelope: Envelope) -> SendError? {

@@ -5,12 +5,12 @@ public import Synchronization
 /// Passes the answer to a closure, so that no task must wait. Inlinable, like all code that questions pass through.
 @usableFromInline final class ReplyCallback<Reply: Sendable>: ReplySink<Reply>, @unchecked Sendable {
   // Unchecked: all state is in the mutex, except the superclass's.
-  @usableFromInline typealias Handle = @Sendable (Result<Reply, AskError>) -> Void
+  @usableFromInline typealias Completion = @Sendable (Result<Reply, AskError>) -> Void
 
-  @usableFromInline let completion: Mutex<Handle?>
+  @usableFromInline let completion: Mutex<Completion?>
   @usableFromInline let runtime: ActorRuntime
 
-  @inlinable init(_ runtime: ActorRuntime, _ handle: @escaping Handle) {
+  @inlinable init(_ runtime: ActorRuntime, _ handle: @escaping Completion) {
     self.completion = Mutex(handle)
     self.runtime = runtime
   }
@@ -62,7 +62,7 @@ extension BalancedActorGroup {
     _ request: Request, within patience: Duration, as message: (Ask<Request, Reply>) -> Message,
     then handle: @escaping @Sendable (Result<Reply, AskError>) -> Void
   ) {
-    guard let member = self.memberForQuestion else { return handle(.failure(.noMember)) }
+    guard let member = self.memberForNextAsk else { return handle(.failure(.noMember)) }
     member.ask(request, within: patience, as: message, then: handle)
   }
 }

@@ -55,7 +55,7 @@ private import Synchronization
   /// Answers with an error, unless there is an answer already.
   @usableFromInline func refuse(_ error: AskError) {}
 
-  @usableFromInline enum StoreOrSend: Sendable {
+  @usableFromInline enum AnswerDelivery: Sendable {
     case none
     /// Store the answer, then call `markAnswerStored`.
     case store
@@ -63,7 +63,7 @@ private import Synchronization
   }
 
   /// Decides how to deliver an answer. Only the first caller gets something to do.
-  @usableFromInline final func claimAnswer() -> StoreOrSend {
+  @usableFromInline final func claimAnswer() -> AnswerDelivery {
     self.state.withLock { state in
       switch state.stage {
       case .open:

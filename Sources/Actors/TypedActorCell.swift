@@ -26,7 +26,7 @@ internal import Synchronization
   /// If the actor is idle and its handler is not async, runs the handler at once, on this thread.
   ///
   /// - Returns: the answer if it is ready, otherwise the waiter for it.
-  @inlinable final func runOrPostQuestion<Request: Sendable, Reply: Sendable>(
+  @inlinable final func runOrPostAsk<Request: Sendable, Reply: Sendable>(
     _ request: Request, _ message: (Ask<Request, Reply>) -> Message
   ) -> ReplyToken<Reply>.AnswerOrWaiter {
     // Only the message retains the token, so that dropping the message tells the asker that there will be no answer.

@@ -18,12 +18,12 @@ package final class Watch: EndObserver, @unchecked Sendable {
   private let state = Mutex(State.armed)
   private let watcher: ActorCell
   /// nil if the actor did not exist.
-  private let watchedIfFound: ActorCell?
+  private let watchedCell: ActorCell?
   private let makeNotice: @Sendable (EndReason, Watch) -> Envelope
 
   init(watcher: ActorCell, watched: ActorCell?, notice: @escaping @Sendable (EndReason, Watch) -> Envelope) {
     self.watcher = watcher
-    self.watchedIfFound = watched
+    self.watchedCell = watched
     self.makeNotice = notice
   }
 
@@ -49,7 +49,7 @@ package final class Watch: EndObserver, @unchecked Sendable {
   /// Ends the watch. A notice that is already in the mailbox is dropped.
   package func cancel() {
     self.state.withLock { $0 = .done }
-    self.watchedIfFound?.stopObserving(self)
+    self.watchedCell?.stopObserving(self)
     self.watcher.removeWatchOnOther(self)
   }
 }

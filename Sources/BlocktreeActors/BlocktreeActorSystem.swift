@@ -42,7 +42,7 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
     /// The actors of this program.
     var actors: [UInt64: Weak] = [:]
     var addresses: [UInt64: ActorAddress] = [:]
-    var hosted: [ActorAddress: UInt64] = [:]
+    var numbersByHostedAddress: [ActorAddress: UInt64] = [:]
   }
 
   /// Sends the calls and hosts the actors. Calls have this client's identity.
@@ -85,14 +85,14 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
     guard case .local(let number) = actor.id.location else { throw DistributedCallError.isElsewhere }
     let address = ActorAddress.service(service, in: directory)
     try self.state.withLock { state in
-      guard state.addresses[number] == nil, state.hosted[address] == nil else { throw DistributedCallError.isHosted }
+      guard state.addresses[number] == nil, state.numbersByHostedAddress[address] == nil else { throw DistributedCallError.isHosted }
       state.addresses[number] = address
-      state.hosted[address] = number
+      state.numbersByHostedAddress[address] = number
     }
     defer {
       self.state.withLock { state in
         state.addresses[number] = nil
-        state.hosted[address] = nil
+        state.numbersByHostedAddress[address] = nil
       }
     }
     try await self.client.host([service], in: directory, concurrency: concurrency, attached: attached) { message in
@@ -142,7 +142,7 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
     let known = self.state.withLock { state in
       switch id.location {
       case .local(let number): state.actors[number]
-      case .remote(let address): state.hosted[address].flatMap { state.actors[$0] }
+      case .remote(let address): state.numbersByHostedAddress[address].flatMap { state.actors[$0] }
       }
     }
     if case .remote = id.location, known == nil { return nil }

@@ -24,7 +24,7 @@ enum LocalProcesses {
 
   private struct MachineAddressCache {
     var hosts: Set<String> = []
-    var until = ContinuousClock.now
+    var expiry = ContinuousClock.now
   }
 
   private static let machineAddressCache = Mutex(MachineAddressCache())
@@ -33,9 +33,9 @@ enum LocalProcesses {
   /// The addresses of this machine's network interfaces, cached for ``addressCacheLifetime``.
   private static var machineAddresses: Set<String> {
     self.machineAddressCache.withLock { known in
-      if known.until <= .now {
+      if known.expiry <= .now {
         known.hosts = Set(((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress })
-        known.until = .now + self.addressCacheLifetime
+        known.expiry = .now + self.addressCacheLifetime
       }
       return known.hosts
     }

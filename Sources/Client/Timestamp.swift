@@ -51,7 +51,7 @@ public struct Timestamp: Hashable, Comparable, Sendable, CustomStringConvertible
   /// RFC 3339 in UTC with all nine digits: `2026-03-01T12:00:00.000000000Z`.
   public var description: String {
     let (days, second) = Self.floor(self.seconds, 86_400)
-    let (year, month, day) = Self.civil(days: days)
+    let (year, month, day) = Self.gregorianDate(days: days)
     let date = "\(Self.padded(year, 4))-\(Self.padded(month, 2))-\(Self.padded(day, 2))"
     let time = [second / 3600, second / 60 % 60, second % 60].map { Self.padded($0, 2) }.joined(separator: ":")
     return "\(date)T\(time).\(Self.padded(Int64(self.fraction), 9))Z"
@@ -63,7 +63,7 @@ public struct Timestamp: Hashable, Comparable, Sendable, CustomStringConvertible
   }
 
   /// The Gregorian date of a day counted from 1970-01-01. Here years start in March, so that a leap day comes last.
-  private static func civil(days: Int64) -> (year: Int64, month: Int64, day: Int64) {
+  private static func gregorianDate(days: Int64) -> (year: Int64, month: Int64, day: Int64) {
     let (era, dayOfEra) = Self.floor(days + 719_468, 146_097)
     let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
     let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)

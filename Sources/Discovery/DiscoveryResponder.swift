@@ -79,7 +79,7 @@ package struct DiscoveryResponder: Sendable {
     // Outside its home, this process cannot check permissions. A gateway could read files there nevertheless.
     let isOutside = !isChecked && !self.cluster.home.isSameOrAncestor(of: path)
     let found: CredentialLookupResult = try await isOutside ? .parent : self.cluster.credential(at: path)
-    if !isChecked, let answer = try await self.answerIfHidden(path, found, from: caller) { return answer }
+    if !isChecked, let answer = try await self.redirectOrDenyIfForbidden(path, found, from: caller) { return answer }
     switch found {
     case .answer(let answer): return answer
     case .parent:
@@ -164,7 +164,7 @@ package struct DiscoveryResponder: Sendable {
   ///
   /// - Returns: the answer for a missing file, if the caller may not see this one. Nil if it may, and for files that
   ///   other clusters store.
-  private func answerIfHidden(
+  private func redirectOrDenyIfForbidden(
     _ path: TreePath, _ found: CredentialLookupResult, from caller: Caller
   ) async throws(DiscoveryError) -> CredentialAnswer? {
     switch found {
@@ -192,7 +192,7 @@ package struct DiscoveryResponder: Sendable {
 
   /// Whether the caller may ask about a scope that is at or below the home, and not in another cluster.
   private func mayQuery(_ scope: TreePath, _ caller: Caller) async throws(DiscoveryError) -> Bool {
-    if let credential = caller.credential, self.isPermittedByOwnPath(credential, at: scope) { return true }
+    if let credential = caller.credential, self.credentialPathPermitsQuery(credential, at: scope) { return true }
     guard let filesystem else { throw .notServing }
     do throws(FilesystemError) {
       return try await filesystem.mayQueryProcesses(scope, by: caller.identity).isPermitted
@@ -204,7 +204,7 @@ package struct DiscoveryResponder: Sendable {
   /// Whether a credential's path alone gives the permission. A process may ask about its own directory and those above.
   /// A filesystem service may ask about everything below its directory, because it has the keys. Directories above a
   /// credential are never renamed, so paths can be compared.
-  private func isPermittedByOwnPath(_ credential: VerifiedCredential, at scope: TreePath) -> Bool {
+  private func credentialPathPermitsQuery(_ credential: VerifiedCredential, at scope: TreePath) -> Bool {
     guard credential.kind == .process else { return false }
     if scope.isSameOrAncestor(of: credential.directory) { return true }
     return credential.directory.isSameOrAncestor(of: scope) && self.cluster.isFilesystemService(credential)
@@ -223,7 +223,7 @@ package struct DiscoveryResponder: Sendable {
     // Anonymous callers are redirected upwards only along a path that they may read.
     guard let filesystem else { throw .permissionDenied }
     do throws(FilesystemError) {
-      guard try await filesystem.ancestorsLetPass(.anonymous) else { throw FilesystemError.permissionDenied }
+      guard try await filesystem.ancestorsPermitTraversal(.anonymous) else { throw FilesystemError.permissionDenied }
     } catch {
       throw DiscoveryError(error)
     }

@@ -31,12 +31,12 @@ package final class Operators: Sendable {
   /// Whether a confirmed credential belongs to an operator of the process.
   package func contains(_ credential: VerifiedCredential) async throws(FilesystemError) -> Bool {
     if credential.kind == .process, credential.directory.isSameOrAncestor(of: self.home) { return true }
-    return try await self.own(credential)
+    return try await self.isHomeOrRootOwner(credential)
   }
 
   /// Whether a confirmed credential belongs to the owner of the directory that the process serves, or of the root
   /// directory.
-  package func own(_ credential: VerifiedCredential) async throws(FilesystemError) -> Bool {
+  package func isHomeOrRootOwner(_ credential: VerifiedCredential) async throws(FilesystemError) -> Bool {
     let owners = try await self.findOwners()
     self.lastKnownOwners.withLock { $0 = owners }
     return credential.path == owners.homeOwner || credential.path == owners.rootOwner

@@ -72,7 +72,7 @@ package struct PrincipalConfirmationStateMachine<Waiter: Sendable>: Sendable {
     self.entries[path]?.lastUsedAt = now
     if let standing = self.cachedStatus(path, keyID, now: now) {
       guard standing == .confirmed, self.isRefreshDue(path, now: now) else { return .now(standing) }
-      self.ask(path)
+      self.markLookupRunning(path)
       return .confirmedNeedsRefresh
     }
     let asks = self.entries[path]?.isLookupRunning != true
@@ -84,7 +84,7 @@ package struct PrincipalConfirmationStateMachine<Waiter: Sendable>: Sendable {
       guard self.makeRoom(for: path) else { return .now(.busy) }
       self.add(PrincipalEntry(lastUsedAt: now), at: path)
     }
-    if asks { self.ask(path) }
+    if asks { self.markLookupRunning(path) }
     self.entries[path]?.waiters[id] = (keyID, waiter)
     return .wait(asks: asks)
   }
@@ -103,7 +103,7 @@ package struct PrincipalConfirmationStateMachine<Waiter: Sendable>: Sendable {
       }
       guard self.entries[path]?.isLookupRunning == false else { return false }
     }
-    self.ask(path)
+    self.markLookupRunning(path)
     return true
   }
 
@@ -190,7 +190,7 @@ package struct PrincipalConfirmationStateMachine<Waiter: Sendable>: Sendable {
     return now >= known.refreshAt && self.isBelowLookupLimit(path)
   }
 
-  private mutating func ask(_ path: TreePath) {
+  private mutating func markLookupRunning(_ path: TreePath) {
     self.entries[path]?.isLookupRunning = true
     self.runningLookupCount += 1
     if let part = self.cachePartition(of: path) { self.countsByCachePartition[part]?.runningLookupCount += 1 }

@@ -30,7 +30,7 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
     var table: QueryTable<FindQuery, Waiter>
     /// The queries in `table`, which must end when the finder stops.
     var queries: Set<FindQuery> = []
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
     var isStopped = false
   }
 
@@ -89,8 +89,8 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
   package func find(_ kind: FindKind, _ service: Service?, _ scope: TreePath) async throws -> SearchResult {
     let query = FindQuery(kind: kind, service: service, scope: scope)
     let id = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in

@@ -28,7 +28,7 @@ package final class RemotePrincipalConfirmer: Sendable {
 
   private struct State {
     var machine: PrincipalConfirmationStateMachine<Waiter>
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
     var isStopped = false
   }
 
@@ -71,7 +71,7 @@ package final class RemotePrincipalConfirmer: Sendable {
     await withTaskCancellationHandler {
       await withDiscardingTaskGroup { group in
         for await path in self.pathsToLookUp {
-          group.addTask { await self.ask(path) }
+          group.addTask { await self.runLookup(path) }
         }
       }
     } onCancel: {
@@ -84,8 +84,8 @@ package final class RemotePrincipalConfirmer: Sendable {
   /// Waits for an answer, which needs ``run()``.
   package func confirm(_ credential: VerifiedCredential) async -> ConfirmationStatus {
     let id = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     let path = credential.path
     return await withTaskCancellationHandler {
@@ -130,7 +130,7 @@ package final class RemotePrincipalConfirmer: Sendable {
   /// The number of credential files that are being read.
   package var concurrentLookupCount: Int { self.state.withLock { $0.machine.runningLookupCount } }
 
-  private func ask(_ path: TreePath) async {
+  private func runLookup(_ path: TreePath) async {
     let found = await self.readVerifiedCredential(path)
     // Take the time before the principal is recorded, so that the confirmation here does not outlast that in
     // `remotePrincipals`.

@@ -138,7 +138,7 @@ enum DirectoryCursor: Hashable, Sendable {
   /// Decodes the cursor that a client sends back. The highest bit is set if it contains a hash, which has only 63 bits.
   init?(bytes: [UInt8]) {
     if bytes.count == 8, bytes[0] >= 0x80 {
-      self = .hash(bytes.reduce(0) { $0 << 8 | UInt64($1) } & ~DirectoryTree.hashEnd)
+      self = .hash(bytes.reduce(0) { $0 << 8 | UInt64($1) } & ~DirectoryTree.hashUpperBound)
     } else if let cursor = DirectoryList.Cursor(bytes: bytes), bytes[0] < 0x80 {
       self = .list(cursor)
     } else {
@@ -149,7 +149,7 @@ enum DirectoryCursor: Hashable, Sendable {
   var bytes: [UInt8] {
     switch self {
     case .list(let cursor): cursor.bytes
-    case .hash(let hash): withUnsafeBytes(of: (hash | DirectoryTree.hashEnd).bigEndian, Array.init)
+    case .hash(let hash): withUnsafeBytes(of: (hash | DirectoryTree.hashUpperBound).bigEndian, Array.init)
     }
   }
 }
@@ -229,7 +229,7 @@ extension Filesystem {
   // MARK: Formats
 
   /// About how many bytes of entries one commit moves while a directory is being converted.
-  private static let convertedByteCount = 512 << 10
+  private static let convertedBytesPerCommit = 512 << 10
   /// How many spare sectors one commit removes from a directory.
   private static let removedSpareSectorsMax = 4
 
@@ -253,7 +253,7 @@ extension Filesystem {
     }
     try await self.withSectors(of: directory.state, &directory.known, in: &tree) { tree throws(DirectoryTreeError) in
       if tree.isConverting {
-        try tree.convertNextEntries(byteCountMax: Self.convertedByteCount)
+        try tree.convertNextEntries(byteCountMax: Self.convertedBytesPerCommit)
       } else {
         try tree.removeSpareSectors(countMax: Self.removedSpareSectorsMax)
       }

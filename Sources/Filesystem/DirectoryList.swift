@@ -27,7 +27,7 @@ struct DirectoryList: Sendable {
     var byteCount = 0
 
     /// The size of the sector when the keys of all its entries have been replaced.
-    var grownByteCount: Int { self.byteCount + self.names.count * DirectoryList.keyReplacementByteCount }
+    var byteCountAfterKeyRotation: Int { self.byteCount + self.names.count * DirectoryList.keyReplacementByteCount }
   }
 
   /// By how many bytes an entry grows when its key is marked as compromised and replaced. New entries leave this room
@@ -95,9 +95,9 @@ struct DirectoryList: Sendable {
     let byteCount = DirectorySector.byteCountMax(of: entry)
     let room = self.sectorSize - DirectorySector.headerByteCount - Self.keyReplacementByteCount
     var sector = self.firstSectorToTry
-    while sector < self.sectors.count, self.sectors[sector].grownByteCount + byteCount > room {
+    while sector < self.sectors.count, self.sectors[sector].byteCountAfterKeyRotation + byteCount > room {
       // Skip a sector permanently only when it is nearly full: a short name may fit where a long one did not.
-      if sector == self.firstSectorToTry, self.sectors[sector].grownByteCount > room - 128 {
+      if sector == self.firstSectorToTry, self.sectors[sector].byteCountAfterKeyRotation > room - 128 {
         self.firstSectorToTry += 1
       }
       sector += 1

@@ -82,7 +82,7 @@ extension Filesystem {
     }
     // The caller must be able to reach the directory. This process need not: directories can be closed to it.
     let (parent, name, place) = try await self.resolveParentAndName(
-      path, for: request.caller, follow: false, entersLast: true, needsMember: true)
+      path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
     // The credential is valid only at its own path, so symbolic links are not allowed.
     guard place.path == path else { throw .notDirectory }
     let volume = try await self.volumes.volume(of: parent.fileID)
@@ -113,7 +113,7 @@ extension Filesystem {
         about = present.fileID
         try await edit.replaceCredential(present, by: file)
       } else {
-        if let refused = member.credentials.refusedSerial(at: path), file.claims.serial <= refused {
+        if let refused = member.credentials.highestRefusedSerial(at: path), file.claims.serial <= refused {
           throw .sector(.credentialOutdated(path, refused: refused))
         }
         about = fileID
@@ -127,7 +127,7 @@ extension Filesystem {
         // Do not replace compromised keys here: that would wait for the queues of other directories, and could
         // deadlock.
         let again = try await self.resolvedPath(
-          of: path, for: request.caller, follow: false, entersLast: true, needsMember: true)
+          of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
         guard again.directories == place.directories else { throw .keyOutdated(parent.fileID) }
         try await edit.createCredential(
           name: name, fileID: fileID, in: parent, bytes: file.bytes, owner: owner, contentID: contentID,

@@ -28,7 +28,7 @@ extension Filesystem {
     _ scope: TreePath, by caller: CallerIdentity
   ) async throws(FilesystemError) -> DiscoveryPermissionDecision {
     // Anonymous callers have the permissions of everyone, which are checked later if they matter.
-    let mayReachHome = caller == .anonymous ? true : try await self.ancestorsLetPass(caller)
+    let mayReachHome = caller == .anonymous ? true : try await self.ancestorsPermitTraversal(caller)
     var walk = DiscoveryPermissionWalk(caller: caller, mayPass: mayReachHome)
     var lookCount = 0
     var state = self.homeDirectory
@@ -63,7 +63,7 @@ extension Filesystem {
     switch permission ?? walk.permissionForMissing {
     case .own: isPermitted = true
     // Everyone may ask only if the directories above the home permit that, too.
-    case .others: isPermitted = try await self.ancestorsLetPass(.anonymous)
+    case .others: isPermitted = try await self.ancestorsPermitTraversal(.anonymous)
     case nil: isPermitted = false
     }
     return DiscoveryPermissionDecision(isPermitted: isPermitted, recordReadCount: lookCount)
@@ -109,7 +109,7 @@ extension Filesystem {
   /// Whether every directory above the home lets the caller pass and, for anonymous callers, read.
   ///
   /// - Throws: `parentUnreachable` when the permissions of these directories are unknown.
-  package func ancestorsLetPass(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
+  package func ancestorsPermitTraversal(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
     try await self.ancestorsPermit(caller == .anonymous ? [.read, .execute] : .execute, for: caller)
   }
 }

@@ -18,11 +18,11 @@ extension Filesystem {
     private let key: FileKey?
     private let credential: [UInt8]?
     private var tree: IntegrityTree
-    private let kept: any BestEffortPin
+    private let versionPin: any BestEffortPin
 
     fileprivate init(
       _ known: InodeState.VerifiedVersion, _ info: FileInfo, key: FileKey?, content: FileContentIO,
-      kept: any BestEffortPin
+      versionPin: any BestEffortPin
     ) {
       self.info = info
       self.content = content
@@ -31,7 +31,7 @@ extension Filesystem {
       self.key = key
       self.credential = known.record.attributes.part.type == .credential ? known.record.credential : nil
       self.tree = known.tree
-      self.kept = kept
+      self.versionPin = versionPin
     }
 
     /// Reads at most `Filesystem.readByteCountMax` bytes. Returns fewer at the end of the file.
@@ -112,9 +112,9 @@ extension Filesystem {
     -> FileReader?
   {
     do throws(FilesystemError) {
-      let kept = try await self.pinFileIfSupported(state.fileID, version: known.record.version)
+      let versionPin = try await self.pinFileIfSupported(state.fileID, version: known.record.version)
       let info = self.info(of: known.record, key: state.key)
-      return FileReader(known, info, key: state.key, content: self.content, kept: kept)
+      return FileReader(known, info, key: state.key, content: self.content, versionPin: versionPin)
     } catch {
       guard error.isConflict else { throw error }
       return nil
@@ -326,25 +326,25 @@ extension Filesystem {
     fileprivate var isSealed = false
     fileprivate var stored: InodeRecord?
     fileprivate var buffer: [UInt8] = []
-    fileprivate let started: Int64
+    fileprivate let startTime: Int64
     /// The modification time that the file gets when it gets its name; nil for the time of that commit.
     ///
     /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
     /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
     var modificationTime: Int128?
     /// How long the first path lookup stays usable, in nanoseconds.
-    private static let freshness: Int64 = 500_000_000
+    private static let pathLookupLifetime: Int64 = 500_000_000
     /// When the last piece was sealed, in nanoseconds since 1970 UTC.
-    fileprivate var sealed: Int64 = 0
+    fileprivate var lastSealTime: Int64 = 0
 
     /// Size of a piece, in bytes.
     package static let bufferByteCount = 2 << 20
     /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
     /// without a stored piece, and a piece is stored when the next one is sealed.
-    package static let sealingInterval: Int64 = 15_000_000_000
+    package static let incompletePieceAgeMax: Int64 = 15_000_000_000
     /// Nanoseconds after which an upload continues in a new session if its own one was dropped. A client can repeat
     /// shorter uploads, and then knows that its other uploads need a new session, too.
-    package static let sessionLossInterval: Int64 = 10_000_000_000
+    package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
 
     /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
     /// the last are durable.
@@ -361,7 +361,7 @@ extension Filesystem {
       }
       // Seal whole sectors only. The last sector may still grow.
       let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
-      if self.isSealed, whole > 0, self.filesystem.now() - self.sealed >= Self.sealingInterval {
+      if self.isSealed, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
         try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
         self.buffer.removeFirst(whole)
       }
@@ -399,7 +399,7 @@ extension Filesystem {
       try await self.filesystem.content.write(
         buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: self.stored?.version)
       self.change.finishTree()
-      if !self.isSealed { self.sealed = self.filesystem.now() }
+      if !self.isSealed { self.lastSealTime = self.filesystem.now() }
       self.isSealed = true
     }
 
@@ -444,7 +444,7 @@ extension Filesystem {
       if let failure { throw failure }
       self.change = next
       self.isSealed = true
-      self.sealed = self.filesystem.now()
+      self.lastSealTime = self.filesystem.now()
     }
 
     /// Switches to a new key if the present one would seal too many sectors.
@@ -528,7 +528,7 @@ extension Filesystem {
       let filesystem = self.filesystem
       let caller = self.request.caller
       // A long upload must resolve the path again: a directory on the way may have a new key.
-      var isLookedUp = self.stored == nil && filesystem.now() - self.started <= Self.freshness
+      var isLookedUp = self.stored == nil && filesystem.now() - self.startTime <= Self.pathLookupLifetime
       return try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
         do throws(FilesystemError) {
           if !isLookedUp {
@@ -553,7 +553,7 @@ extension Filesystem {
           isLookedUp = false
           return try await self.commitWithName(change)
         } catch {
-          if self.keptSeconds != nil, self.request.defaultSecondsInTrash == 0, error.canComeFromKeptVersion {
+          if self.keptSeconds != nil, self.request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion {
             // At a limit, users must still be able to save files.
             self.lacksSpaceForVersion = true
             return nil
@@ -598,7 +598,7 @@ extension Filesystem {
     ///   short.
     private mutating func replaceLostSession() async throws(FilesystemError) -> Bool {
       guard self.request.isFirstAttempt, let principal = self.request.identifiedOperation?.principal,
-        self.filesystem.now() - self.started >= Self.sessionLossInterval
+        self.filesystem.now() - self.startTime >= Self.uploadAgeMinForNewSession
       else { return false }
       self.request.operation = OperationID(
         session: try await self.filesystem.openSession(owner: principal), sequence: 1)
@@ -644,7 +644,7 @@ extension Filesystem {
       }
       // The cluster that stores the directory may have added the name although its answer was lost.
       if let mark = stored.links.part.pending, mark.directory.generation != self.fileID.generation {
-        return await self.filesystem.reconcileMarkWithRetries(self.fileID, in: self.parent, mayCondemn: true)
+        return await self.filesystem.reconcileMarkWithRetries(self.fileID, in: self.parent, mayDeleteNameless: true)
       }
       var edit = Edit(self.filesystem, caller: self.request.caller)
       var draft = Edit.RecordDraft(stored)
@@ -685,7 +685,7 @@ extension Filesystem {
         parentName: place.parentName, isReached: place.mayPassAllParents, mustBeNew: mustBeNew,
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
         keptSeconds: mustBeNew ? nil : try await self.trashRetentionSeconds(replacing: place, request),
-        change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), started: self.now())
+        change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
     }
   }
 
@@ -704,7 +704,7 @@ extension Filesystem {
       filesystem: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
       isReached: true, mustBeNew: true, takesName: true, replaced: nil, mode: Mode(truncating: 0o600), unix: nil,
       request: OperationContext(caller: .principal(self.identity.path)),
-      change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), started: self.now())
+      change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
   }
 
   /// Checks permissions early, so that a client does not send a long file in vain. They are checked again when the file
@@ -717,12 +717,12 @@ extension Filesystem {
   ) async throws(FilesystemError) -> Bool {
     guard let found = place.found else {
       guard try await self.requireNameChangePermission(in: parent, request.caller) else { return false }
-      if replaced != nil, try await !self.isRepetition(request, in: parent) { throw .fileChanged }
+      if replaced != nil, try await !self.wasAlreadyPerformed(request, in: parent) { throw .fileChanged }
       return true
     }
     guard found.state.type != .directory else { throw .isDirectory }
     guard !mustBeNew else {
-      if try await self.isRepetition(request, in: parent) { return true }
+      if try await self.wasAlreadyPerformed(request, in: parent) { return true }
       throw .alreadyExists
     }
     if takesName, found.state.type == .symbolicLink {
@@ -745,10 +745,10 @@ extension Filesystem {
     } catch {
       // An earlier attempt of the request may have created this file, with a mode that forbids writing.
       let isChecked = !InjectedServiceFault.refuseRepeatedReadOnlyUploads.isEnabled
-      if isChecked, try await self.isRepetition(request, in: parent) { return true }
+      if isChecked, try await self.wasAlreadyPerformed(request, in: parent) { return true }
       throw error
     }
-    if let replaced, try await !self.isRepetition(request, in: parent) {
+    if let replaced, try await !self.wasAlreadyPerformed(request, in: parent) {
       try replaced.requireUnchanged(
         found.state.fileID, at: known.record.version, lastChange: known.record.content.part.plainVersion)
     }
@@ -756,7 +756,7 @@ extension Filesystem {
   }
 
   /// Whether the request was performed before. The file at the path may then be the one that it created.
-  private func isRepetition(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError) -> Bool
+  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError) -> Bool
   {
     guard let identified = request.identifiedOperation else { return false }
     return try await self.operationResult(

@@ -20,30 +20,30 @@ extension Filesystem {
     /// has no name.
     private(set) var isReached = false
     /// The generations that serve directories on the way.
-    private(set) var served: Set<Generation> = []
+    private(set) var servingGenerations: Set<Generation> = []
 
     /// Checks the directory that holds the last name of the path.
     ///
-    /// - Parameter mayLook: whether the caller may know which names the directory has.
+    /// - Parameter mayKnowNames: whether the caller may know which names the directory has.
     /// - Throws: an error as if the name did not exist, when this is not the expected directory.
-    mutating func checkParent(_ directory: FileID, mayLook: Bool) throws(FilesystemError) {
+    mutating func checkParent(_ directory: FileID, mayKnowNames: Bool) throws(FilesystemError) {
       guard let known, known.name != nil, !self.isReached else { return }
-      guard directory == known.file else { throw mayLook ? .notFound : .permissionDenied }
+      guard directory == known.file else { throw mayKnowNames ? .notFound : .permissionDenied }
       self.isReached = true
     }
 
     mutating func recordServingGeneration(_ directory: InodeRecord) {
       if self.known != nil, let generation = directory.attributes.part.servedByGeneration {
-        self.served.insert(generation)
+        self.servingGenerations.insert(generation)
       }
     }
   }
 
-  /// Options for following a path; see ``resolvedPath(of:for:follow:entersLast:needsMember:rotating:)``.
+  /// Options for following a path; see ``resolvedPath(of:for:follow:entersLastEvenIfDelegated:needsMember:rotating:)``.
   struct WalkOptions: Sendable {
     let caller: CallerIdentity
     var follow: Bool
-    let entersLast: Bool
+    let entersLastEvenIfDelegated: Bool
     let needsMember: Bool
   }
 
@@ -62,8 +62,8 @@ extension Filesystem {
     walk.follow = walk.follow && known.name != nil
     switch try await self.attemptResolution(of: known, at: fileReference.path, walk, isNamed: true) {
     case .reached(let place): return place
-    case .missed(let refusal, let served):
-      guard try self.shouldSearchForFile(known.file, refusal, served) else { throw Self.errorForMissingFile(refusal) }
+    case .missed(let refusal, let servingGenerations):
+      guard try self.shouldSearchForFile(known.file, refusal, servingGenerations) else { throw Self.errorForMissingFile(refusal) }
       return try await self.searchOtherPaths(for: known, notAt: fileReference.path, refusal, walk)
     }
   }
@@ -83,12 +83,12 @@ extension Filesystem {
     do throws(FilesystemError) {
       guard let place = try await self.attemptResolution(of: path, walk, &expectedTarget) else { return .reached(nil) }
       let isFile = known.name == nil && place.found?.state.fileID == known.file
-      return isFile || expectedTarget.isReached ? .reached(place) : .missed(.notFound, expectedTarget.served)
+      return isFile || expectedTarget.isReached ? .reached(place) : .missed(.notFound, expectedTarget.servingGenerations)
     } catch {
       if expectedTarget.isReached { throw error }
       switch error {
       case .notFound, .notDirectory, .loop, .permissionDenied, .noKey, .redirected:
-        return .missed(error, expectedTarget.served)
+        return .missed(error, expectedTarget.servingGenerations)
       default: throw error
       }
     }
@@ -103,12 +103,12 @@ extension Filesystem {
   ///
   /// - Throws: a redirect if other processes may find the file.
   private func shouldSearchForFile(
-    _ file: FileID, _ refusal: FilesystemError, _ served: Set<Generation>
+    _ file: FileID, _ refusal: FilesystemError, _ servingGenerations: Set<Generation>
   ) throws(FilesystemError) -> Bool {
     if file == self.home.fileID { return true }
     if file.generation == self.sectors.generation { return !(self.member?.isRetired ?? false) }
     if case .redirected = refusal { throw refusal }
-    if served.contains(file.generation) || file.generation == self.home.fileID.generation { return true }
+    if servingGenerations.contains(file.generation) || file.generation == self.home.fileID.generation { return true }
     guard self.home.path.isRoot else { throw self.parentRedirection(upTo: nil) }
     return false
   }
@@ -175,7 +175,7 @@ extension Filesystem {
     do throws(FilesystemError) {
       directories = Set(try await self.newestRecord(file)?.links.part.parents ?? [])
       for directory in directories.sorted() {
-        if let path = try await self.presentPath(of: file, in: directory) { paths.append(path) }
+        if let path = try await self.currentPathBelowHome(of: file, in: directory) { paths.append(path) }
       }
       if paths.count == directories.count { return (paths, true) }
       guard Set(try await self.newestRecord(file)?.links.part.parents ?? []) == directories else { return nil }
@@ -189,7 +189,7 @@ extension Filesystem {
   }
 
   /// The path of a file through one of its directories; nil when the directory is not at or below the home.
-  func presentPath(of file: FileID, in directory: FileID) async throws(FilesystemError) -> TreePath? {
+  func currentPathBelowHome(of file: FileID, in directory: FileID) async throws(FilesystemError) -> TreePath? {
     try await self.retryingPathLookup { () throws(FilesystemError) -> TreePath?? in
       var way = [file, directory]
       if let path = try await self.path(along: &way) { return path }

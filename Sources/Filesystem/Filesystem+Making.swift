@@ -196,7 +196,7 @@ extension Filesystem {
       entry.safeInDirectoryEpoch = try edit.originalRecord(of: parent).content.part.keyEpoch
       // Principals with a readcap for a directory above the existing name may also have the file's key.
       let isShared = try await edit.anyHasReadcaps(
-        Self.departedDirectories(place.directories, for: newPlace.directories))
+        Self.unsharedAncestors(place.directories, for: newPlace.directories))
       entry.isMarkedCompromised = isShared || place.isFoundKeyCompromised
       try await edit.insertUnchecked(entry, in: parent)
       return state.fileID

@@ -47,7 +47,7 @@ extension Filesystem {
   /// Resolves a path. Follows symbolic links on the way and, with `follow`, as the last component.
   ///
   /// - Parameters:
-  ///   - entersLast: whether to look into the last directory although another cluster serves it. Used for files that
+  ///   - entersLastEvenIfDelegated: whether to look into the last directory although another cluster serves it. Used for files that
   ///     the parent cluster stores, such as credentials.
   ///   - needsMember: whether the operation needs a member of the cluster. If a directory has only gateways, this
   ///     process resolves the path itself instead of redirecting to them.
@@ -55,11 +55,11 @@ extension Filesystem {
   /// - Throws: `notFound` when a directory on the way does not exist; `permissionDenied` when the caller may not know
   ///   that, and for anonymous callers as soon as a directory on the way does not let everyone read it.
   func resolvedPath(
-    of name: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLast: Bool = false,
+    of name: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLastEvenIfDelegated: Bool = false,
     needsMember: Bool = false, rotating keys: PathKeysToRotate = .none
   ) async throws(FilesystemError) -> ResolvedPath {
     RecordedSpan.current?.notePathIfEnabled("\(name.fileReference.path)")
-    let walk = WalkOptions(caller: caller, follow: follow, entersLast: entersLast, needsMember: needsMember)
+    let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember)
     return try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedPath? in
       // Replace keys from the top down: after a directory's key is replaced, the keys in its entries are compromised,
       // too. These rounds are no retries, because each one replaces a key.
@@ -122,7 +122,7 @@ extension Filesystem {
         if caller == .anonymous { try await self.requireReadableByEveryone(directory) }
         // The path leads to the home. Its entry is in the directory above, so check that directory as the parent.
         if let above = self.ancestors.ancestorRecords?.first, way.directories.count == 1 {
-          try expectedTarget.checkParent(above.fileID, mayLook: true)
+          try expectedTarget.checkParent(above.fileID, mayKnowNames: true)
         }
         return ResolvedPath(
           parentWithinHome: way.directories.dropLast().last, nameWithinHome: nil,
@@ -156,13 +156,13 @@ extension Filesystem {
         if caller == .anonymous { throw .permissionDenied }
         mayPass = false
       }
-      let mayLook = mayPass || way.callerHoldsKey
+      let mayKnowNames = mayPass || way.callerHoldsKey
       // A caller with a permission of its own for this directory may know the names in it.
-      let isLetIn = mayLook || self.hasCallerSpecificPermission(needed, looked.record, caller)
-      if names.isEmpty { try expectedTarget.checkParent(directory.fileID, mayLook: mayLook) }
+      let isLetIn = mayKnowNames || self.hasCallerSpecificPermission(needed, looked.record, caller)
+      if names.isEmpty { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
       // Credential files are stored where the directory itself is stored, so do not redirect for them.
-      if !names.isEmpty || !walk.entersLast {
-        if links > 0 || !expectedTarget.isNamed, !mayLook, self.isServedElsewhere(looked.record) {
+      if !names.isEmpty || !walk.entersLastEvenIfDelegated {
+        if links > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
           throw .permissionDenied
         }
         try await self.redirectIfServedElsewhere(
@@ -170,7 +170,7 @@ extension Filesystem {
           needsMember: needsMember)
       }
       guard let entry = looked.entry else {
-        if !mayLook { throw .permissionDenied }
+        if !mayKnowNames { throw .permissionDenied }
         guard names.isEmpty else { throw .notFound }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: nil, mayPassAllParents: mayPass,
@@ -197,15 +197,15 @@ extension Filesystem {
           return nil
         }
         let components = try way.expandedPath(following: target, then: names)
-        mayFollow = mayLook
+        mayFollow = mayKnowNames
         guard let rest = way.backtrackToward(components) else {
           // Do not reveal the target of a link that lies in a directory closed to the caller.
-          throw mayLook ? self.parentRedirection(upTo: try Self.path(components)) : .permissionDenied
+          throw mayKnowNames ? self.parentRedirection(upTo: try Self.path(components)) : .permissionDenied
         }
         names = rest
         step = nil
       default:
-        guard names.isEmpty else { throw mayLook ? .notDirectory : .permissionDenied }
+        guard names.isEmpty else { throw mayKnowNames ? .notDirectory : .permissionDenied }
         if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
           return nil
         }
@@ -451,11 +451,11 @@ extension Filesystem {
 
   /// Resolves the directory and name for a new entry. The directory must exist.
   func resolveParentAndName(
-    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLast: Bool = false,
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLastEvenIfDelegated: Bool = false,
     needsMember: Bool = false
   ) async throws(FilesystemError) -> (parent: InodeState, name: PathComponent, place: ResolvedPath) {
     let place = try await self.resolvedPath(
-      of: path, for: caller, follow: follow, entersLast: entersLast, needsMember: needsMember, rotating: .ofDirectories)
+      of: path, for: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember, rotating: .ofDirectories)
     // Having the key lets the caller see that the name is free, but not add an entry.
     guard place.mayPassAllParents || place.found != nil else { throw .permissionDenied }
     try Self.requireOutsideTrash(place.path)

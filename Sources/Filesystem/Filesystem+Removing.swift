@@ -107,7 +107,7 @@ extension Filesystem {
     _ path: some FileReferenceConvertible, _ request: OperationContext
   ) async throws(FilesystemError) -> ResolvedPath {
     let place = try await self.resolvedPath(
-      of: path, for: request.caller, follow: false, entersLast: true, needsMember: true)
+      of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
     guard place.found?.entry?.type == .credential else {
       return try await self.resolvedPath(of: path, for: request.caller, follow: false)
     }

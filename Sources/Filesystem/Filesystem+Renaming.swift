@@ -64,7 +64,7 @@ extension Filesystem {
       let rename = Rename(
         from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
         noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,
-        sourceWay: source.directories, targetWay: target.directories,
+        sourceAncestors: source.directories, targetAncestors: target.directories,
         acceptsReaders: acceptsReaders, inheritance: inheritance,
         isSourceReached: source.mayPassAllParents, isTargetReached: target.mayPassAllParents,
         targetParentName: target.parentName, trashedDirectories: self.trashedDirectories(onWayTo: source),
@@ -114,9 +114,9 @@ extension Filesystem {
     let toName: PathComponent
     let noReplace: Bool
     var exchanges = false
-    /// The directories from the home to the old parent, and in `targetWay` to the new one.
-    let sourceWay: [FileID]
-    let targetWay: [FileID]
+    /// The directories from the home to the old parent, and in `targetAncestors` to the new one.
+    let sourceAncestors: [FileID]
+    let targetAncestors: [FileID]
     /// Whether to allow a directory whose key gives more principals access to the file.
     var acceptsReaders = false
     /// The access rules that a file takes over from the file that it replaces.
@@ -133,20 +133,20 @@ extension Filesystem {
     /// again, because that file may have to go to the trash.
     var expectsFreeName = false
     /// The replaced file, if it goes to the trash.
-    var kept: FileToTrash?
+    var fileToTrash: FileToTrash?
 
     /// For an exchange: the rename of the other file, in the opposite direction.
-    var back: Rename {
+    var reversed: Rename {
       Rename(
         from: self.to, fromName: self.toName, to: self.from, toName: self.fromName, noReplace: self.noReplace,
-        exchanges: self.exchanges, sourceWay: self.targetWay, targetWay: self.sourceWay,
+        exchanges: self.exchanges, sourceAncestors: self.targetAncestors, targetAncestors: self.sourceAncestors,
         acceptsReaders: self.acceptsReaders, inheritance: self.inheritance, isSourceReached: self.isTargetReached,
         isTargetReached: self.isSourceReached)
     }
   }
 
   /// The directories of `first` below the last one that both paths have in common.
-  static func departedDirectories(_ first: [FileID], for second: [FileID]) -> [FileID] {
+  static func unsharedAncestors(_ first: [FileID], for second: [FileID]) -> [FileID] {
     Array(first.dropFirst(zip(first, second).prefix { $0 == $1 }.count))
   }
 
@@ -165,12 +165,12 @@ extension Filesystem {
     do throws(FilesystemError) {
       return try await self.commitExclusiveDirectoryChange(rename.from, together: [rename.to] + others, change)
     } catch {
-      guard request.defaultSecondsInTrash == 0, error.canComeFromKeptVersion, let kept = rename.kept,
-        kept.mayBeDeletedIfFull
+      guard request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion, let fileToTrash = rename.fileToTrash,
+        fileToTrash.mayBeDeletedIfFull
       else { throw error }
       // At a limit, users must still be able to save files. So delete the replaced one.
       var rename = rename
-      rename.kept?.mayBeDeleted = true
+      rename.fileToTrash?.mayBeDeleted = true
       return try await self.performRename(rename, alone: others, request)
     }
   }
@@ -193,12 +193,12 @@ extension Filesystem {
       if other.fileID == entry.fileID { return entry.fileID }
       guard other.type != .credential else { throw .wrongType }
       try await edit.checkSticky(other.fileID, in: rename.to)
-      try await self.requireMovable(other, rename.back, &edit)
+      try await self.requireMovable(other, rename.reversed, &edit)
       let former = (try await edit.regularFileRules(of: entry), try await edit.regularFileRules(of: other))
       try await edit.removeEntry(rename.fromName, in: rename.from)
       try await edit.removeEntry(rename.toName, in: rename.to)
       try await self.put(entry, rename, replacing: former.1, &edit)
-      try await self.put(other, rename.back, replacing: former.0, &edit)
+      try await self.put(other, rename.reversed, replacing: former.0, &edit)
       return entry.fileID
     }
     let present =
@@ -218,7 +218,7 @@ extension Filesystem {
         former = try await edit.regularFileRules(of: target)
         var keptSeconds: UInt32?
         switch (entry.type, target.type) {
-        case (_, _) where rename.kept?.takesContents ?? false:
+        case (_, _) where rename.fileToTrash?.mayTrashWholeTree ?? false:
           keptSeconds = try await edit.replacedFileRetentionSeconds(replacing: target, rename)
         case (.directory, .directory): keptSeconds = try await edit.requireEmptyButForTrash(target)
         case (.directory, _): throw .notDirectory
@@ -250,7 +250,7 @@ extension Filesystem {
     _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) {
     try await edit.requireNoMoreReaders(
-      of: entry.fileID, from: rename.sourceWay, to: rename.targetWay, isAccepted: rename.acceptsReaders)
+      of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, isAccepted: rename.acceptsReaders)
     guard entry.type == .directory else { return }
     if rename.from.fileID != rename.to.fileID { try await edit.require(rename.to.fileID, outside: entry.fileID) }
     // Read the record first. If another request then adds a credential below, the directory gets a new version, and
@@ -274,7 +274,7 @@ extension Filesystem {
     if rename.from.fileID != rename.to.fileID {
       // Principals with a readcap for a former directory of the inode may also have the inode's key.
       let wasExposed = entry.isCompromised(in: try edit.originalRecord(of: rename.from).content.part.keyEpoch)
-      let left = Self.departedDirectories(rename.sourceWay, for: rename.targetWay)
+      let left = Self.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors)
       entry.isMarkedCompromised = try await edit.anyHasReadcaps(left) || wasExposed
       entry.safeInDirectoryEpoch = try edit.originalRecord(of: rename.to).content.part.keyEpoch
     }

@@ -336,7 +336,7 @@ package final class Filesystem: Sendable {
       {
         let spans = taken.compactMap(\.span)
         if spans.isEmpty { return await self.performRequestGroup(taken, on: directory) }
-        return await RecordedSpan.runShared(for: spans) { await self.performRequestGroup(taken, on: directory) }
+        return await RecordedSpan.runInSharedSpan(for: spans) { await self.performRequestGroup(taken, on: directory) }
       }
     }
     return responses

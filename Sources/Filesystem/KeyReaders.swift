@@ -20,12 +20,12 @@ extension Edit {
     of file: FileID, from present: [FileID], to new: [FileID], isAccepted: Bool
   ) async throws(FilesystemError) {
     guard present != new, let caller = self.caller.path else { return }
-    let gained = try await self.readcapHolders(of: Filesystem.departedDirectories(new, for: present))
-    let lost = try await self.readcapHolders(of: Filesystem.departedDirectories(present, for: new))
+    let gained = try await self.readcapHolders(of: Filesystem.unsharedAncestors(new, for: present))
+    let lost = try await self.readcapHolders(of: Filesystem.unsharedAncestors(present, for: new))
     var readers = gained.readers.subtracting(lost.readers)
     // Read the directories that both paths share only if they matter, because another cluster may store them.
     if !readers.isEmpty || gained.isOpen && !lost.isOpen {
-      let common = Array(new.prefix(new.count - Filesystem.departedDirectories(new, for: present).count))
+      let common = Array(new.prefix(new.count - Filesystem.unsharedAncestors(new, for: present).count))
       let above = try await self.readcapHolders(of: common).readers
       if lost.isOpen {
         readers.subtract(above)

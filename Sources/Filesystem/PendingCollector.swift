@@ -14,7 +14,7 @@ package struct MarkedInodeScan: Sendable {
   private(set) var next: UInt64 = 0
   private let confirmationTime: Duration
   /// Inodes whose work seems to be abandoned, and since when this process has seen this version.
-  private var suspects: [UInt64: (version: Version, since: ContinuousClock.Instant)] = [:]
+  private var possiblyAbandonedInodes: [UInt64: (version: Version, since: ContinuousClock.Instant)] = [:]
 
   /// - Parameter confirmationTime: how long this process must see an inode unchanged before it treats work on the inode
   ///   as abandoned. The times in the record come from the clocks of other processes, which may be behind.
@@ -34,18 +34,18 @@ package struct MarkedInodeScan: Sendable {
 
   fileprivate mutating func stop(before inode: UInt64?) {
     self.next = inode ?? 0
-    guard inode == nil, !self.suspects.isEmpty else { return }
+    guard inode == nil, !self.possiblyAbandonedInodes.isEmpty else { return }
     // Forget inodes that were settled long ago.
     let oldest = ContinuousClock.now - self.confirmationTime * 10
-    self.suspects = self.suspects.filter { $0.value.since > oldest }
+    self.possiblyAbandonedInodes = self.possiblyAbandonedInodes.filter { $0.value.since > oldest }
   }
 
   /// Whether this process has seen the inode unchanged for long enough.
   fileprivate mutating func isConfirmed(_ inode: UInt64, at version: Version) -> Bool {
     if self.confirmationTime == .zero { return true }
     let now = ContinuousClock.now
-    if let known = self.suspects[inode], known.version == version { return known.since + self.confirmationTime <= now }
-    self.suspects[inode] = (version, now)
+    if let known = self.possiblyAbandonedInodes[inode], known.version == version { return known.since + self.confirmationTime <= now }
+    self.possiblyAbandonedInodes[inode] = (version, now)
     return false
   }
 }
@@ -106,7 +106,7 @@ extension Filesystem {
         guard let directory = self.pendingCrossClusterInodes.directory(mark.directory, home: self.homeDirectory) else {
           continue
         }
-        await self.reconcileMarkWithRetries(file, in: directory, mayCondemn: true)
+        await self.reconcileMarkWithRetries(file, in: directory, mayDeleteNameless: true)
         if let record = try? await self.newestRecord(file), record.links.part.pending != nil { continue }
         settled += 1
       }

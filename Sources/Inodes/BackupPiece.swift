@@ -52,7 +52,7 @@ package struct BackupPiece: Hashable, Sendable {
 /// pieces only around them, and all other pieces stay as in the previous backup.
 package struct BackupCutter: Sendable {
   private var bytes: [UInt8] = []
-  private var hasPassedBlocks = false
+  private var isPastBlockItems = false
 
   /// Records are small, and changed records lie far apart. With small pieces, less must be sent again.
   private static let recordPieceByteCountAverage = 64 << 10
@@ -68,8 +68,8 @@ package struct BackupCutter: Sendable {
     var pieces: [[UInt8]] = []
     // Items after the blocks of files are few and change with each backup, such as sessions and their results.
     let isBehindBlocks = item.count > 1 && item[1] > 2
-    if isBehindBlocks, !self.hasPassedBlocks, let piece = self.finish() { pieces.append(piece) }
-    self.hasPassedBlocks = isBehindBlocks
+    if isBehindBlocks, !self.isPastBlockItems, let piece = self.finish() { pieces.append(piece) }
+    self.isPastBlockItems = isBehindBlocks
     withUnsafeBytes(of: UInt32(clamping: item.count).littleEndian) { self.bytes.append(contentsOf: $0) }
     self.bytes.append(contentsOf: item)
     if self.bytes.count >= Self.pieceByteCountThreshold || Self.endsPiece(item), let piece = self.finish() {

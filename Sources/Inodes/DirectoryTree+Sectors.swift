@@ -18,7 +18,7 @@ extension DirectoryTree {
     let message = try Self.message(root)
     let header = message.header
     guard header.hashKey.count == Self.hashKeyByteCount, header.spareCount < sectorCount,
-      header.hasUnsortedFrom ? header.spareCount > 0 && header.unsortedFrom < Self.hashEnd : true
+      header.hasUnsortedFrom ? header.spareCount > 0 && header.unsortedFrom < Self.hashUpperBound : true
     else { throw .malformed }
     self.sectorSize = sectorSize
     self.sectorCount = sectorCount
@@ -136,7 +136,7 @@ extension DirectoryTree {
     for start in stride(from: 0, to: bytes.count, by: Self.childByteCount) {
       let hash = bytes[start..<start + 8].reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
       let sector = bytes[start + 8..<start + Self.childByteCount].reduce(0) { $0 << 8 | Int($1) }
-      guard sector > self.header.spareCount, sector < self.sectorCount, hash < Self.hashEnd,
+      guard sector > self.header.spareCount, sector < self.sectorCount, hash < Self.hashUpperBound,
         children.last.map({ $0.start < hash }) ?? true
       else { throw .malformed }
       children.append(Child(start: hash, sector: sector))

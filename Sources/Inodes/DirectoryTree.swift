@@ -31,7 +31,7 @@ package struct DirectoryTree: Sendable {
   /// The number of this format in a directory's content part.
   package static let format: UInt32 = 2
   /// All hashes are lower than this number, because they have 63 bits.
-  package static let hashEnd: UInt64 = 1 << 63
+  package static let hashUpperBound: UInt64 = 1 << 63
 
   /// An entry in a leaf.
   struct HashedEntry: Sendable {
@@ -182,7 +182,7 @@ package struct DirectoryTree: Sendable {
     /// The sector of the leaf.
     var leaf = 0
     /// All hashes in the leaf are lower than this one.
-    var end = DirectoryTree.hashEnd
+    var end = DirectoryTree.hashUpperBound
   }
 
   func leafPath(for hash: UInt64) throws(DirectoryTreeError) -> LeafPath {
@@ -235,7 +235,7 @@ package struct DirectoryTree: Sendable {
         listed.append(entry.entry)
         last = entry.hash
       }
-      guard path.end < Self.hashEnd else { return (listed, nil) }
+      guard path.end < Self.hashUpperBound else { return (listed, nil) }
       // Without this check, a malformed tree could cause an endless listing.
       guard path.end > position else { throw .malformed }
       position = path.end

@@ -16,7 +16,7 @@ package struct HoleBoundaryScan: Sendable {
   private var stepsLeft = Self.stepsMax
 
   /// The number of stored sectors whose nodes are loaded at once.
-  private static let sectorsAhead = 64 * UInt64(TreeShape.leavesPerNode)
+  private static let sectorsPerLoad = 64 * UInt64(TreeShape.leavesPerNode)
   private static let stepsMax = 8
 
   /// - Parameter sector: a sector of the file.
@@ -29,7 +29,7 @@ package struct HoleBoundaryScan: Sendable {
     guard !self.isEndKnown, self.stepsLeft > 0, self.end < self.sectorCount else { return nil }
     // Stored sectors are usually followed by more of them. Large holes have no nodes to load.
     let goesAhead = self.end > self.startSector && !self.isHole
-    return self.end..<min(self.end + (goesAhead ? Self.sectorsAhead : 1), self.sectorCount)
+    return self.end..<min(self.end + (goesAhead ? Self.sectorsPerLoad : 1), self.sectorCount)
   }
 
   /// Extends the run as far as nodes are loaded.

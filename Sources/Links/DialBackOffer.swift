@@ -87,14 +87,14 @@ package struct SignedOffer: Hashable, Sendable {
 
 /// The offers that a process has accepted. It refuses offers that are repeated, expired, or made for another process.
 package struct AcceptedOffers: Sendable {
-  private let own: TreePath
+  private let ownPath: TreePath
   /// The accepted offers by token, with the time when each can be forgotten.
   private var offersByToken: [LinkToken: (end: UInt64, principal: TreePath?)] = [:]
   /// The number of remembered offers of each principal.
   private var countsByPrincipal: [TreePath?: Int] = [:]
 
   package init(of process: TreePath) {
-    self.own = process
+    self.ownPath = process
   }
 
   /// Accepts an offer whose signature was verified.
@@ -105,7 +105,7 @@ package struct AcceptedOffers: Sendable {
   package mutating func accept(
     _ offer: DialBackOffer, from principal: TreePath? = nil, mayUseReserve: Bool = false, nowMilliseconds now: UInt64
   ) throws(LinkError) {
-    guard offer.target == self.own else { throw .refused(.otherTarget) }
+    guard offer.target == self.ownPath else { throw .refused(.otherTarget) }
     let skew = UInt64(LinkLimits.clockSkew.milliseconds)
     let lifetime = UInt64(LinkLimits.dialBackOfferLifetime.milliseconds)
     guard offer.expiresAtMilliseconds <= now + skew + lifetime else { throw .refused(.expired) }

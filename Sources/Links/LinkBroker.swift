@@ -34,7 +34,7 @@ package final class LinkBroker: ConnectionBroker {
   private let nowMilliseconds: @Sendable () -> UInt64
   private let findHelpers: FindHelpers
   /// The connections that other processes have dialled; nil for a client.
-  private let callablePeers: ReverseConnections?
+  private let reverseConnections: ReverseConnections?
   private let awaitedConnections: AwaitedConnections?
   private let state: Mutex<IdentityAndHistory>
 
@@ -60,7 +60,7 @@ package final class LinkBroker: ConnectionBroker {
     self.state = Mutex(IdentityAndHistory(identity))
     self.dialer = dialer
     self.pool = ConnectionPool(dialer)
-    self.callablePeers = kept
+    self.reverseConnections = kept
     self.awaitedConnections = awaited
     self.limits = limits
     self.nowMilliseconds = nowMilliseconds
@@ -101,7 +101,7 @@ package final class LinkBroker: ConnectionBroker {
   }
 
   private func connectThroughHelpers(_ process: TreePath) async throws -> BrokeredChannel {
-    if let connection = self.callablePeers?.connection(to: process) {
+    if let connection = self.reverseConnections?.connection(to: process) {
       // The process keeps a connection to this one, so it can be asked directly.
       return try await self.ask(connection, at: nil, about: process)
     }

@@ -12,12 +12,12 @@ package final class ReverseConnections: Sendable {
     /// Keyed by the path of the process. A new connection replaces the former one.
     var links: [TreePath: NodeConnection] = [:]
     /// Connections whose handshake is not complete, by increasing number.
-    var opening: [UInt64: any Channel] = [:]
-    var lastOpening: UInt64 = 0
+    var handshakingChannels: [UInt64: any Channel] = [:]
+    var lastHandshakeNumber: UInt64 = 0
     /// The number of open connections, including replaced ones.
     var count = 0
     /// The part of `count` that belongs to the processes of each directory.
-    var counts: [TreePath: Int] = [:]
+    var countsByDirectory: [TreePath: Int] = [:]
   }
 
   /// The maximum number of concurrent handshakes. Another one closes the oldest, so that silent connections cannot
@@ -77,16 +77,16 @@ package final class ReverseConnections: Sendable {
   package func acceptUnlessStopped(_ channel: any Channel) -> Bool {
     let (number, evicted) = self.state.withLock { state -> (UInt64, (any Channel)?) in
       var evicted: (any Channel)?
-      if state.opening.count >= Self.handshakeCountMax, let oldest = state.opening.keys.min() {
-        evicted = state.opening.removeValue(forKey: oldest)
+      if state.handshakingChannels.count >= Self.handshakeCountMax, let oldest = state.handshakingChannels.keys.min() {
+        evicted = state.handshakingChannels.removeValue(forKey: oldest)
       }
-      state.lastOpening += 1
-      state.opening[state.lastOpening] = channel
-      return (state.lastOpening, evicted)
+      state.lastHandshakeNumber += 1
+      state.handshakingChannels[state.lastHandshakeNumber] = channel
+      return (state.lastHandshakeNumber, evicted)
     }
     evicted?.close(promise: nil)
     if case .enqueued = self.arrivalsContinuation.yield(Arrival(channel: channel, number: number)) { return true }
-    self.state.withLock { $0.opening[number] = nil }
+    self.state.withLock { $0.handshakingChannels[number] = nil }
     return false
   }
 
@@ -125,14 +125,14 @@ package final class ReverseConnections: Sendable {
         $0.path != own && ($0.directory.isSameOrAncestor(of: home) || home.isAncestor(of: $0.directory)) && admits($0)
       })
     let isFull = self.state.withLock { state in
-      state.opening[arrival.number] = nil
+      state.handshakingChannels[arrival.number] = nil
       guard let directory = connection?.peer.directory else { return false }
       // Each directory has a share, so that its processes cannot crowd out those of other directories.
-      let own = state.counts[directory, default: 0]
+      let own = state.countsByDirectory[directory, default: 0]
       let share = FairShare(limit: LinkLimits.reverseConnectionCountMax)
       guard share.allows(own: own, used: state.count, mayUseReserve: directory == home) else { return true }
       state.count += 1
-      state.counts[directory] = own + 1
+      state.countsByDirectory[directory] = own + 1
       return false
     }
     guard let connection else { return }
@@ -145,8 +145,8 @@ package final class ReverseConnections: Sendable {
     await connection.run()
     self.state.withLock { state in
       state.count -= 1
-      let rest = state.counts[connection.peer.directory, default: 0] - 1
-      state.counts[connection.peer.directory] = rest > 0 ? rest : nil
+      let rest = state.countsByDirectory[connection.peer.directory, default: 0] - 1
+      state.countsByDirectory[connection.peer.directory] = rest > 0 ? rest : nil
       if state.links[path] === connection { state.links[path] = nil }
     }
   }

@@ -16,7 +16,7 @@ package enum MountLimits {
   /// Maximum time for which written bytes are buffered.
   package static let writeBufferingTime = Duration.seconds(1)
   /// If a limit on space leaves less than this, the content of a file is kept for a while when a program empties it.
-  static let scarceByteCount: UInt64 = 1 << 30
+  static let lowSpaceByteThreshold: UInt64 = 1 << 30
   /// The largest such content, in bytes.
   static let formerContentSizeMax: UInt64 = 16 << 20
   /// How long it is kept while the program has the file open.

@@ -126,7 +126,7 @@ extension MountedTree {
     let target = info.type == .symbolicLink ? try await self.linkTarget(info, try self.path(of: node)) : nil
     return .attributes(
       self.attributesForReply(info, linkTarget: target),
-      validFor: max(self.kernelCachePolicy.remainingValidity(since: asked), self.tree.unchangedFor))
+      validFor: max(self.kernelCachePolicy.remainingValidity(since: asked), self.tree.guaranteedUnchangedDuration))
   }
 
   /// Handles `chmod`, `chown`, `truncate` and `utimensat`.

@@ -133,7 +133,7 @@ extension MountedTree {
     self.recordNewVersion(info)
     self.withMetadataCache { $0.recordInfo(info, asked: asked, at: $1) }
     let isSame = self.state.withLock { state in
-      !state.nodes.hasPages(of: node) || state.nodes.hasOnlyPages(of: node, version: info.version)
+      !state.nodes.hasPages(of: node) || state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
     }
     // The kernel has the right pages, but its attributes may be older, if it may cache these.
     if isSame, !self.kernelCachePolicy.allowsCaching { return }

@@ -73,9 +73,9 @@ extension MountedTree {
       // Unlock even if this task is cancelled: another program may share the opening, and would keep the lock.
       let unlocking = Task { try await self.unlock(holder, FUSELock.all(isFlock: holder.owner.isFlock)) }
       // Ignore errors for a separate opening: closing it below also releases its locks, only later.
-      do { try await unlocking.value } catch  where !holder.isSeparate { throw error } catch {}
+      do { try await unlocking.value } catch  where !holder.isOpenedOnlyForLocks { throw error } catch {}
     }
-    if holder.isSeparate, closes { await holder.file.closeInDomain() }
+    if holder.isOpenedOnlyForLocks, closes { await holder.file.closeInDomain() }
   }
 
   private func findOrOpenHolder(
@@ -86,11 +86,11 @@ extension MountedTree {
     if let former, former.file.isOpenForWriting || kind == .shared { return former }
     let opened = try self.opening(handle).file
     if former == nil, opened.isOpenForWriting || kind == .shared {
-      let holder = LockHolder(owner, opened, isSeparate: false, by: handle, pid: pid)
+      let holder = LockHolder(owner, opened, isOpenedOnlyForLocks: false, by: handle, pid: pid)
       if let holder = self.state.withLock({ $0.locks.add(holder) }) { return holder }
     }
     let file = try await self.openForLocks(owner.node, writes: opened.isOpenForWriting || kind == .exclusive)
-    let holder = LockHolder(owner, file, isSeparate: true, by: handle, pid: pid)
+    let holder = LockHolder(owner, file, isOpenedOnlyForLocks: true, by: handle, pid: pid)
     if let former { try await self.replaceHolder(former, with: holder) }
     let used = self.state.withLock { $0.locks.add(holder) } ?? holder
     if used !== holder { await file.closeInDomain() }
@@ -156,7 +156,7 @@ extension MountedTree {
 
   /// Restores an owner's previous locks in the background. Its next request waits for this.
   private func rollBackLocks(_ pieces: [(range: Range<UInt64>, kind: FileLockKind?)], of holder: LockHolder) {
-    let task = holder.restoration.withLock { last in
+    let task = holder.lockRollbackTask.withLock { last in
       let task = Task { [last] in
         await last?.value
         for piece in pieces { try? await self.rollBackLock(piece.kind, piece.range, of: holder) }

@@ -140,7 +140,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     }
     await withDiscardingTaskGroup { group in
       for opening in openings { group.addTask { await self.close(opening) } }
-      for holder in holders where holder.isSeparate { group.addTask { await holder.file.closeInDomain() } }
+      for holder in holders where holder.isOpenedOnlyForLocks { group.addTask { await holder.file.closeInDomain() } }
     }
   }
 

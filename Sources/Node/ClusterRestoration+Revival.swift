@@ -95,14 +95,14 @@ extension ClusterRestoration {
         try self.writeNodeFiles(made, backup, root, in: directory, at: now)
       }
       return Result(
-        backup: backup, principals: principals, remembersRemovals: false, process: made.identity.credential.path,
+        backup: backup, principals: principals, hasFormerCredentialList: false, process: made.identity.credential.path,
         incarnation: warrant?.incarnation,
         recreatedProcess: RecreatedProcess(
           listen: made.listen, address: made.address, owner: made.owner?.path,
           hasFormerKeys: made.owner?.hasFormerKeys ?? false))
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
-      throw Self.explained(error, path, place)
+      throw Self.userFacingError(error, path, place)
     }
   }
 

@@ -68,7 +68,7 @@ package struct ClusterRestoration: Sendable {
     package let principals: [PrincipalInBackup]
     /// Whether the node's directory still had the list of removed and replaced credentials. If not, it is unknown which
     /// credentials were removed after the backup.
-    package let remembersRemovals: Bool
+    package let hasFormerCredentialList: Bool
     /// The cluster's only member after the restore. Former members that still exist can join again.
     package let process: TreePath
     /// The incarnation that the cluster begins; nil when it stays in that of the backup.
@@ -116,23 +116,23 @@ package struct ClusterRestoration: Sendable {
         try await self.copyOwnCredential(to: temporary, term: term)
       }
       let file = FormerCredentialListFile(path: self.directory.formerCredentials(generation: generation))
-      let remembersRemovals = OwnerOnlyFiles.exists(file.path)
+      let hasFormerCredentialList = OwnerOnlyFiles.exists(file.path)
       var former = try file.read()
       let (warrant, principals) = try await Self.makeSoleMember(
         temporary, identity, term: term, known: try warrants.read(), key: rootKeys?.signing, &former,
         self.credentialValidityChoices)
       // Without a list, do not begin one: the next restore would take it for complete. The store has these credentials.
-      if remembersRemovals { try file.write(former) }
+      if hasFormerCredentialList { try file.write(former) }
       try Self.install(temporary, at: place) {
         try OwnerOnlyFiles.synchronize(directory: self.directory.path)
         try self.saveGenerationNumber(generation)
       }
       return Result(
-        backup: backup, principals: principals, remembersRemovals: remembersRemovals, process: identity.credential.path,
+        backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList, process: identity.credential.path,
         incarnation: warrant?.incarnation, recreatedProcess: nil)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
-      throw Self.explained(error, path, place)
+      throw Self.userFacingError(error, path, place)
     }
   }
 
@@ -329,7 +329,7 @@ package struct ClusterRestoration: Sendable {
     return principals
   }
 
-  static func explained(_ error: any Error, _ path: String, _ place: String) -> any Error {
+  static func userFacingError(_ error: any Error, _ path: String, _ place: String) -> any Error {
     switch error {
     case let error as BlocktreeError where error.reason == .backupDamaged:
       NodeError.malformed(

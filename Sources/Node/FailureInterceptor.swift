@@ -49,7 +49,7 @@ package struct FailureInterceptor: ServerInterceptor {
   func report(_ error: any Error, _ context: ServerContext) -> RPCError {
     let failure: RPCError =
       switch error {
-      case let error as RPCError where error.isAboutMessageCount:
+      case let error as RPCError where error.isWrongRequestMessageCount:
         RPCError(
           GoogleRPCStatus(
             .invalidArgument, "The call takes one message.", reason: "INVALID_REQUEST", ["field": "message"]))
@@ -98,7 +98,7 @@ package struct FailureInterceptor: ServerInterceptor {
 extension RPCError {
   /// Whether grpc-swift (2.4.3, `ServerRequest`) has thrown this because a call that takes one message got none, or
   /// more than one. It reports these as internal errors, and only the text distinguishes them.
-  fileprivate var isAboutMessageCount: Bool {
+  fileprivate var isWrongRequestMessageCount: Bool {
     self.code == .internalError && ["Empty stream.", "Too many messages."].contains(self.message)
   }
 }

@@ -14,7 +14,7 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
   func check(
     request: Grpc_Health_V1_HealthCheckRequest, context: ServerContext
   ) async throws -> Grpc_Health_V1_HealthCheckResponse {
-    guard self.knows(request.service) else {
+    guard self.isKnownService(request.service) else {
       throw RPCError(code: .notFound, message: "This process does not have the service.")
     }
     return self.response(self.state.isServing)
@@ -24,7 +24,7 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
     request: Grpc_Health_V1_HealthCheckRequest, response: RPCWriter<Grpc_Health_V1_HealthCheckResponse>,
     context: ServerContext
   ) async throws {
-    guard self.knows(request.service) else {
+    guard self.isKnownService(request.service) else {
       // The protocol requires an answer instead of an error here, because the service might be added later.
       try await response.write(.with { $0.status = .serviceUnknown })
       for await _ in self.state.changes() {}
@@ -33,7 +33,7 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
     for await isServing in self.state.changes() { try await response.write(self.response(isServing)) }
   }
 
-  private func knows(_ service: String) -> Bool { service.isEmpty || self.services.contains(service) }
+  private func isKnownService(_ service: String) -> Bool { service.isEmpty || self.services.contains(service) }
 
   private func response(_ isServing: Bool) -> Grpc_Health_V1_HealthCheckResponse {
     .with { $0.status = isServing && !self.services.isEmpty ? .serving : .notServing }

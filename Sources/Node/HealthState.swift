@@ -40,9 +40,9 @@ final class HealthState: Sendable {
 
   /// Sets whether the node still lacks entries of its cluster, or is not a full member yet. While it does, the node
   /// does not count as serving, although it answers.
-  func set(isHeldBack: Bool) {
+  func set(isCatchingUp: Bool) {
     self.state.withLock { state in
-      state.isCatchingUp = isHeldBack
+      state.isCatchingUp = isCatchingUp
       state.notifyWatchersIfChanged()
     }
   }

@@ -13,7 +13,7 @@ extension Node {
     let identity = server.context.identity
     return AddressPublisher(
       identity: identity.credential, key: identity.keys.signing,
-      storingCluster: self.credentialCluster(server.context, server.components.member?.sectors),
+      storingCluster: self.clusterStoringOwnCredential(server.context, server.components.member?.sectors),
       addresses: server.dialableAddresses,
       logger: self.logger)
   }
@@ -50,7 +50,7 @@ extension Node {
   ///
   /// - Parameter cluster: the cluster that the process is a member of; nil while it waits to become one, and in
   ///   gateways.
-  private func credentialCluster(_ context: NodeContext, _ cluster: SectorCluster?) -> AddressPublisher.StoringCluster {
+  private func clusterStoringOwnCredential(_ context: NodeContext, _ cluster: SectorCluster?) -> AddressPublisher.StoringCluster {
     let volumes = context.network.volumes
     // The credential file of a process in the root directory is in its own cluster. For all other processes, the parent
     // cluster stores it.

@@ -75,7 +75,7 @@ extension Node {
       AdmissionPriorityUpdater(admissionPriorities: clients.admissionPriorities),
       RevokedConnectionCleanup(
         connections: server.transport.connections, reverseConnections: network.links.reverseConnections,
-        rule: clients.discovery.revocation,
+        revocationCheck: clients.discovery.revocation,
         logger: self.logger),
     ]
   }
@@ -125,7 +125,7 @@ extension Node {
       RemovedProcessSuspension(
         own: context.identity.credential, pool: network.pool, dialer: member.dialer,
         knownProcesses: network.knownProcesses,
-        replicaHandingOver: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
+        replica: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
         logger: self.logger),
       ParentWatch(
         parent: parent, cluster: member.sectors, filesystem: member.filesystem, records: records,

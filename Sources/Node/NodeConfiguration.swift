@@ -58,7 +58,7 @@ package struct NodeConfiguration: Sendable {
   /// `traces.…`: endpoint, ratio, paths. Nil when tracing is off.
   package var traces: TraceSettings?
   /// Why tracing is off although the environment names a collector for all programs.
-  package var traceFault: NodeError?
+  package var traceSettingsError: NodeError?
 
   /// Settings from the command line, by name.
   package typealias Flags = [String: ConfigContent]
@@ -120,7 +120,7 @@ package struct NodeConfiguration: Sendable {
     do { self.traces = try await TraceSettings(reader, environment: environment) } catch {
       // The node can serve without tracing, and the variable may be meant for other programs.
       guard case .setting(let name, _) = error, name.hasPrefix("OTEL_") else { throw error }
-      self.traceFault = error
+      self.traceSettingsError = error
     }
     self.advertise = try await Self.addresses("advertise", reader)
   }

@@ -28,7 +28,7 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
   private static let askedProcessesMax = 3
 
   /// Whether other processes accept this one, by their answers so far.
-  struct OverallAcceptance: Hashable, Sendable {
+  struct AcceptanceTracker: Hashable, Sendable {
     enum Answer: Sendable {
       case accepted
       case refused
@@ -49,7 +49,7 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
       switch answer {
       case .unknown: return nil
       case .accepted:
-        defer { self = OverallAcceptance() }
+        defer { self = AcceptanceTracker() }
         return self.isRemoved ? .acceptedAgain : nil
       case .refused:
         self.refusalCount += 1
@@ -62,22 +62,22 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
 
   func run() async throws {
     try? await cancelWhenGracefulShutdown {
-      var standing = OverallAcceptance()
+      var standing = AcceptanceTracker()
       while true {
         try await ProcessWideTimer.next(every: Self.interval)
-        let answer = if self.hasLeader() { OverallAcceptance.Answer.accepted } else { await self.ask() }
+        let answer = if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
         self.logChange(standing.record(answer))
       }
     }
   }
 
-  private func ask() async -> OverallAcceptance.Answer {
+  private func askPeersForAcceptance() async -> AcceptanceTracker.Answer {
     let home = self.own.directory
     var places = self.knownProcesses.allProcesses(in: home)
     if !places.contains(where: { $0.path != self.own.path }), let parent = home.parent {
       places = self.knownProcesses.allProcesses(in: parent)
     }
-    var answer = OverallAcceptance.Answer.unknown
+    var answer = AcceptanceTracker.Answer.unknown
     for place in places.filter({ $0.path != self.own.path }).prefix(Self.askedProcessesMax) {
       guard let address = place.addresses.first else { continue }
       do {
@@ -90,7 +90,7 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
     return answer
   }
 
-  private func logChange(_ news: OverallAcceptance.AcceptanceChange?) {
+  private func logChange(_ news: AcceptanceTracker.AcceptanceChange?) {
     let process: Logger.Metadata = ["process": "\(self.own.path)"]
     switch news {
     case nil: break

@@ -48,7 +48,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   let pool: ConnectionPool
   let dialer: Dialer
   let knownProcesses: KnownProcesses
-  let replicaHandingOver: ReplicaDriver
+  let replica: ReplicaDriver
   let connections: ServedConnections
   let removal: OwnRemovalState
   let logger: Logger
@@ -67,7 +67,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     try? await cancelWhenGracefulShutdown {
       while true {
         try await ProcessWideTimer.next(every: self.removal.isRemoved ? Self.intervalWhileRemoved : Self.interval)
-        guard let isRemoved = await self.ask(), isRemoved != self.removal.isRemoved else { continue }
+        guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else { continue }
         try Task.checkCancellation()
         await isRemoved ? self.stopServing() : self.resumeServing()
       }
@@ -75,7 +75,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   }
 
   /// Whether the parent cluster's processes refuse this one; nil when none answers.
-  private func ask() async -> Bool? {
+  private func askParentWhetherRemoved() async -> Bool? {
     var directory = self.own.directory.parent
     var places: [KnownProcess] = []
     while let ancestor = directory, places.isEmpty {
@@ -109,7 +109,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     self.logger.warning(
       "the parent cluster refuses this process: redirecting callers to the other processes of its directory",
       metadata: ["process": "\(self.own.path)"])
-    await LeadershipHandover.handOverLeadership(self.replicaHandingOver)
+    await LeadershipHandover.handOverLeadership(self.replica)
     // Keep the connections of processes, because members still need messages. Other callers will connect to another
     // process.
     self.connections.closeConnections { $0.caller.credential?.kind != .process }

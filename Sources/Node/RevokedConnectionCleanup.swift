@@ -15,7 +15,7 @@ internal import Trust
 struct RevokedConnectionCleanup: ServiceLifecycle.Service {
   let connections: ServedConnections
   let reverseConnections: ReverseConnections
-  let rule: RevocationCheck
+  let revocationCheck: RevocationCheck
   let logger: Logger
 
   private static let interval = Duration.seconds(1)
@@ -34,8 +34,8 @@ struct RevokedConnectionCleanup: ServiceLifecycle.Service {
     let count =
       self.connections.closeConnections { identity in
         guard let credential = identity.caller.credential else { return false }
-        return self.rule.isExpiredOrRevoked(credential, at: now)
-      } + self.reverseConnections.closeConnections { self.rule.isExpiredOrRevoked($0, at: now) }
+        return self.revocationCheck.isExpiredOrRevoked(credential, at: now)
+      } + self.reverseConnections.closeConnections { self.revocationCheck.isExpiredOrRevoked($0, at: now) }
     if count > 0 { self.logger.info("closed connections of revoked principals", metadata: ["count": "\(count)"]) }
   }
 }

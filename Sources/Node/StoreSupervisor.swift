@@ -23,7 +23,7 @@ struct StoreSupervisor: ServiceLifecycle.Service {
     self.replica = replica
     self.health = health
     self.logger = logger
-    health.set(isHeldBack: !replica.isReadConfirmed)
+    health.set(isCatchingUp: !replica.isReadConfirmed)
   }
 
   /// How often to check whether the node has caught up.
@@ -47,7 +47,7 @@ struct StoreSupervisor: ServiceLifecycle.Service {
         if self.replica.isVoter {
           // When this returns, everything that was committed before the call has been applied.
           try await self.replica.catchUpForRead()
-          return self.health.set(isHeldBack: false)
+          return self.health.set(isCatchingUp: false)
         }
       } catch {
         if error == .closed { return }
@@ -79,11 +79,11 @@ struct StoreSupervisor: ServiceLifecycle.Service {
   /// Waits for the shutdown, or for the store to fail.
   private func waitForFailure() async -> StoreError? {
     let failure = try? await cancelWhenGracefulShutdown { () -> StoreError? in
-      var said = FreeSpaceLevel.enough
+      var lastLoggedLevel = FreeSpaceLevel.enough
       while true {
         if let failure = self.store.failure { return failure }
         self.store.requestReserveRefill()
-        self.say(self.store.diskSpaceStatus, &said)
+        self.logFreeSpaceChange(self.store.diskSpaceStatus, &lastLoggedLevel)
         try await ProcessWideTimer.next(every: Self.freeSpaceCheckInterval) { [store] in store.failure != nil }
       }
     }
@@ -95,10 +95,10 @@ struct StoreSupervisor: ServiceLifecycle.Service {
     case enough, short, out
   }
 
-  private func say(_ room: DiskSpaceStatus, _ said: inout FreeSpaceLevel) {
+  private func logFreeSpaceChange(_ room: DiskSpaceStatus, _ lastLoggedLevel: inout FreeSpaceLevel) {
     let note: FreeSpaceLevel = room.isWriteWaitingForSpace ? .out : room.refusesGrowingChanges ? .short : .enough
-    guard note != said else { return }
-    said = note
+    guard note != lastLoggedLevel else { return }
+    lastLoggedLevel = note
     let figures: Logger.Metadata = [
       "free_bytes": "\(room.freeBytes)", "reserve_bytes": "\(room.reserveBytes)",
       "needed_bytes": "\(room.reserveBytesMax)",

@@ -13,7 +13,7 @@ package struct HeartbeatRoundTracker: Hashable, Sendable {
   /// while.
   package private(set) var confirmedRoundStart: Instant?
   private var unconfirmedRounds: [UnconfirmedRound] = []
-  private var almostConfirmed: HeartbeatRound = .zero
+  private var roundLackingOneAnswer: HeartbeatRound = .zero
 
   package init() {}
 
@@ -40,7 +40,7 @@ package struct HeartbeatRoundTracker: Hashable, Sendable {
 
   /// One more answer would confirm this round. Returns whether this is new.
   package mutating func recordAlmostConfirmed(_ round: HeartbeatRound) -> Bool {
-    defer { self.almostConfirmed = round }
-    return round > self.almostConfirmed
+    defer { self.roundLackingOneAnswer = round }
+    return round > self.roundLackingOneAnswer
   }
 }

@@ -40,7 +40,7 @@ extension Replica {
 
   /// Lets the driver apply entries that are committed and durable on this member. Later ones must wait, even if a
   /// majority has them: so after a crash, the state machine is never ahead of the log.
-  mutating func flushApply(into effects: inout [Effect]) {
+  mutating func requestApplyOfDurableCommits(into effects: inout [Effect]) {
     let index = min(self.commit, self.writeTracker.persisted)
     guard index > self.applyRequestedThrough else { return }
     self.applyRequestedThrough = index

@@ -53,7 +53,7 @@ extension Replica {
     self.hastenPreVoteRetry()
     self.role = .preCandidate
     self.votes = [self.id]  // A pre-vote is no promise, so it need not be durable.
-    self.askVoters(.preVoteRequest(last: self.log.last), into: &effects)
+    self.sendToVoters(.preVoteRequest(last: self.log.last), into: &effects)
     self.countPreVotes(into: &effects)
   }
 
@@ -65,11 +65,11 @@ extension Replica {
     self.votes = []
     self.hardState.vote = self.id
     self.writeTracker.hardStateChanged()
-    self.askVoters(.voteRequest(last: self.log.last, isTransfer: isTransfer), into: &effects)
+    self.sendToVoters(.voteRequest(last: self.log.last, isTransfer: isTransfer), into: &effects)
     self.countVotes(into: &effects)
   }
 
-  private mutating func askVoters(_ body: Message.Body, into effects: inout [Effect]) {
+  private mutating func sendToVoters(_ body: Message.Body, into effects: inout [Effect]) {
     let membership = self.membership
     for member in membership.members where member != self.id && membership.isVoter(member) {
       self.send(body, to: member, into: &effects)
@@ -184,7 +184,7 @@ extension Replica {
     self.updatePeerList()
     // 3.6.2: a leader learns what is committed only by committing an entry of its own term.
     self.appendAsLeader(EntryHeader(term: self.term, kind: .noop), into: &effects)
-    self.termStart = self.log.lastIndex
+    self.termStartIndex = self.log.lastIndex
     self.beginHeartbeatRound(into: &effects)
     self.advanceCommit(into: &effects)
   }

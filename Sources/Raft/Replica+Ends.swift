@@ -39,13 +39,13 @@ extension Replica {
     // heartbeat later, and must be free to vote, too. In an idle cluster, all of them have already waited long enough,
     // and take turns from now on.
     let interval = self.timing.heartbeatInterval
-    let turn = interval / 4 + interval * self.campaignTurn(after: member)
+    let turn = interval / 4 + interval * self.campaignOrderPosition(after: member)
     self.electionDeadline = min(self.electionDeadline, max(self.leaderSupportEnd, self.now).advanced(by: turn))
   }
 
   /// The number of voters between a member and this one, in a ring. All followers learn at the same time that the
   /// leader has ended. If they also asked for votes at the same time, none of them might win.
-  private func campaignTurn(after member: MemberID) -> UInt64 {
+  private func campaignOrderPosition(after member: MemberID) -> UInt64 {
     let membership = self.membership
     let between = membership.members.count { other in
       guard membership.isVoter(other), other != self.id, other != member else { return false }

@@ -39,7 +39,7 @@ extension Replica {
     let round = self.heartbeatRounds.begin(at: self.now)
     self.remainingHeartbeatsDeadline =
       first == nil ? .never : self.now.advanced(by: self.timing.remainingHeartbeatsDelay)
-    if self.commit >= self.termStart {
+    if self.commit >= self.termStartIndex {
       for number in self.readsInRoundCount..<self.reads.count {
         self.reads[number].round = round
         self.reads[number].index = self.commit
@@ -50,7 +50,7 @@ extension Replica {
     // appends. Otherwise these checks would never run while clients read.
     let isByTime = first == nil && (self.nextHeartbeatRoundAt == .never || self.now >= self.nextHeartbeatRoundAt)
     if isByTime { self.announcePauseIfIdle(in: round) }
-    for peer in self.peers where first == nil || peer.member == first { self.ask(peer, into: &effects) }
+    for peer in self.peers where first == nil || peer.member == first { self.sendHeartbeat(peer, into: &effects) }
     if isByTime {
       self.nextHeartbeatRoundAt = self.peers.isEmpty ? .never : self.now.advanced(by: self.timing.heartbeatInterval)
     }
@@ -61,10 +61,10 @@ extension Replica {
   /// still begin a new one.
   private mutating func sendRemainingHeartbeats(into effects: inout [Effect]) {
     self.remainingHeartbeatsDeadline = .never
-    for peer in self.peers where peer.member != self.fastestHeartbeatResponder { self.ask(peer, into: &effects) }
+    for peer in self.peers where peer.member != self.fastestHeartbeatResponder { self.sendHeartbeat(peer, into: &effects) }
   }
 
-  private mutating func ask(_ peer: ReplicationProgress, into effects: inout [Effect]) {
+  private mutating func sendHeartbeat(_ peer: ReplicationProgress, into effects: inout [Effect]) {
     // Name only entries that the member is known to have: a heartbeat does not show where the logs agree.
     let commit = min(self.commit, peer.match)
     self.send(

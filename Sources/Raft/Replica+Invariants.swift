@@ -19,7 +19,7 @@ extension Replica {
     if self.role == .leader {
       if self.leader != self.id { return "A leader follows somebody else." }
       if self.uncommittedBytes < 0 { return "The count of uncommitted bytes is off." }
-      if self.termStart <= self.log.lastIndex, self.log.term(at: self.log.lastIndex) != self.term {
+      if self.termStartIndex <= self.log.lastIndex, self.log.term(at: self.log.lastIndex) != self.term {
         return "A leader's log ends with an entry of another term."
       }
       if let peer = self.peers.first(where: { $0.match > self.log.lastIndex || $0.next > self.log.lastIndex.next }) {

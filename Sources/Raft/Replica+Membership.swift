@@ -31,11 +31,11 @@ extension Replica {
   }
 
   private func rejection(of target: Membership, expecting expected: LogIndex) -> ProposalRejection? {
-    if let rejection = self.rejectionOfAll { return rejection }
+    if let rejection = self.rejectionOfAnyProposal { return rejection }
     let current = self.log.membership
     // Allow one change at a time (4.3), and none before the leader's own entry is committed: it might build on an
     // unfinished change of the former leader.
-    let isPending = current.index > self.commit || self.commit < self.termStart || current.membership.isJoint
+    let isPending = current.index > self.commit || self.commit < self.termStartIndex || current.membership.isJoint
     if isPending, self.injectedFault != .changesOverlap { return .membershipPending }
     return current.index == expected && !target.isJoint ? nil : .membershipConflict(current: current.index)
   }
@@ -67,7 +67,7 @@ extension Replica {
         // If this member alone decides, no reply will trigger the commit.
         self.advanceCommit(into: &effects)
       }
-    } else if !current.membership.voters.contains(self.id), self.commit >= self.termStart {
+    } else if !current.membership.voters.contains(self.id), self.commit >= self.termStartIndex {
       // 4.2.2: a removed leader leads until its removal is committed.
       self.stepDown(into: &effects)
     }

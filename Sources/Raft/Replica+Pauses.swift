@@ -25,7 +25,7 @@ extension Replica {
   private static let heartbeatsUntilIdle: UInt64 = 16
   /// A member counts as away if it was silent for this many times the length of a pause. The leader then no longer
   /// waits for its reply.
-  private static let silentPausesUntilAway: UInt64 = 16
+  private static let longSilenceInPauses: UInt64 = 16
 
   /// The value of ``Message/pause`` for a message.
   func announcedPause(for body: Message.Body) -> UInt64 {
@@ -61,14 +61,14 @@ extension Replica {
       self.lastRequestAt.advanced(by: self.timing.heartbeatInterval * Self.heartbeatsUntilIdle) <= self.now
     else { return false }
     return self.peers.allSatisfy { peer in
-      if self.isAway(peer) { return true }
+      if self.isLongSilent(peer) { return true }
       return peer.state == .replicate && peer.match == self.log.lastIndex && peer.hasWritableDisk
         && peer.heartbeatDelayAcceptedByMember >= self.timing.idleHeartbeatExtraDelay
     }
   }
 
-  private func isAway(_ peer: ReplicationProgress) -> Bool {
-    peer.lastHeard.advanced(by: self.timing.idleHeartbeatExtraDelay * Self.silentPausesUntilAway) <= self.now
+  private func isLongSilent(_ peer: ReplicationProgress) -> Bool {
+    peer.lastHeard.advanced(by: self.timing.idleHeartbeatExtraDelay * Self.longSilenceInPauses) <= self.now
   }
 
   /// Postpones the next heartbeat if all members know that it comes later.
@@ -76,7 +76,7 @@ extension Replica {
     guard self.heartbeatPause.announcedDelay > 0,
       self.peers.allSatisfy({ peer in
         peer.acknowledgedRound >= self.heartbeatPause.announcementRound
-          && peer.heartbeatDelayAcceptedByMember >= self.heartbeatPause.announcedDelay || self.isAway(peer)
+          && peer.heartbeatDelayAcceptedByMember >= self.heartbeatPause.announcedDelay || self.isLongSilent(peer)
       })
     else { return }
     self.nextHeartbeatRoundAt = self.nextHeartbeatRoundAt.advanced(by: self.heartbeatPause.announcedDelay)

@@ -46,7 +46,7 @@ extension Replica {
   /// The index at which a leader may serve reads at once, because it has a lease or is the only voter; nil for other
   /// members. `now` is this member's clock, as for ``step(_:at:into:)``.
   public func readableIndex(at now: Instant) -> LogIndex? {
-    guard self.role == .leader, self.commit >= self.termStart,
+    guard self.role == .leader, self.commit >= self.termStartIndex,
       self.formsMajority() || self.holdsLease(at: max(now, self.now))
     else { return nil }
     return self.commit
@@ -58,7 +58,7 @@ extension Replica {
     self.recordRequest()
     let read = PendingRead(reader: reader, index: self.commit)
     // 6.4, step 1: a leader does not know what is committed before it has committed an entry of its own term.
-    let knowsCommit = self.commit >= self.termStart || self.injectedFault == .readBeforeTermCommit
+    let knowsCommit = self.commit >= self.termStartIndex || self.injectedFault == .readBeforeTermCommit
     if knowsCommit, self.formsMajority(with: read.asker) || self.holdsLease || self.injectedFault == .readWithoutQuorum
     {
       self.complete(read, into: &effects)
@@ -66,7 +66,7 @@ extension Replica {
       self.fail(reader, .tooManyReads, into: &effects)
     } else {
       self.reads.append(read)
-      if self.injectedFault == .readBeforeTermCommit { self.termStart = .zero }
+      if self.injectedFault == .readBeforeTermCommit { self.termStartIndex = .zero }
     }
   }
 
@@ -119,7 +119,7 @@ extension Replica {
 
   /// Begins a round if reads are waiting for one.
   private mutating func beginReadRoundIfNeeded(into effects: inout [Effect]) {
-    if self.readsInRoundCount < self.reads.count, self.commit >= self.termStart,
+    if self.readsInRoundCount < self.reads.count, self.commit >= self.termStartIndex,
       self.heartbeatRounds.unconfirmedCount < Self.unconfirmedReadRoundsMax
     {
       self.beginHeartbeatRound(asking: self.firstHeartbeatTarget, into: &effects)

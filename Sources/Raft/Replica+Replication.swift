@@ -17,7 +17,7 @@ extension Replica {
   }
 
   private func rejection(byteCount: Int) -> ProposalRejection? {
-    if let rejection = self.rejectionOfAll { return rejection }
+    if let rejection = self.rejectionOfAnyProposal { return rejection }
     if byteCount < 0 || byteCount > Limits.entryByteCountMax { return .tooLarge }
     // A single entry of any size is accepted if no other payload is waiting.
     let count = self.log.lastIndex.distance(after: self.commit)
@@ -28,7 +28,7 @@ extension Replica {
   }
 
   /// The reason why no proposal at all is possible here; nil if proposals are possible.
-  var rejectionOfAll: ProposalRejection? {
+  var rejectionOfAnyProposal: ProposalRejection? {
     guard self.role == .leader else { return .notLeader(leader: self.leader) }
     if let transfer = self.transfer { return .transferring(to: transfer.target) }
     if !self.isWritable || self.isStorageStalled { return .unwritable }

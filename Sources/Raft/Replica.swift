@@ -74,7 +74,7 @@ public struct Replica: Sendable {
   // State that a leader uses
   var peers: [ReplicationProgress] = []
   /// The index of this leader's no-op entry.
-  var termStart: LogIndex = .zero
+  var termStartIndex: LogIndex = .zero
   var nextHeartbeatRoundAt: Instant = .never
   /// The time of the last request to this leader.
   var lastRequestAt: Instant = .zero
@@ -167,7 +167,7 @@ public struct Replica: Sendable {
     self.completeTransferIfReady(into: &effects)
     self.flushWrite(into: &effects)
     self.acknowledgeDurableEntries(into: &effects)
-    self.flushApply(into: &effects)
+    self.requestApplyOfDurableCommits(into: &effects)
     self.reportLeadershipAndMembership(into: &effects)
     self.setWakeAt()
     assert(self.injectedFault != nil || self.brokenInvariant == nil, self.brokenInvariant ?? "")

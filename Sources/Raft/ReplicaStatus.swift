@@ -58,7 +58,7 @@ extension Replica {
 
   /// The first entry of this leader's term. Once it is applied, so is everything that was committed before. Nil unless
   /// this member leads.
-  public var leadershipStart: LogIndex? { self.role == .leader ? self.termStart : nil }
+  public var leadershipStart: LogIndex? { self.role == .leader ? self.termStartIndex : nil }
 
   /// A leader's view of another member; nil if this member does not lead, or the other one does not exist. Cheaper than
   /// ``status``. A learner can be promoted when its `match` is close to this replica's ``commit``.

@@ -35,7 +35,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   private var oldestUnansweredHeartbeat: UnansweredHeartbeat?
   package var hasWritableDisk = true
   /// When the member first and last refused the entry after `match`, because its disk is full.
-  private var refusals: ClosedRange<Instant>?
+  private var diskFullRefusalPeriod: ClosedRange<Instant>?
   /// How much longer than usual the member can wait for a heartbeat.
   package var heartbeatDelayAcceptedByMember: UInt64 = 0
 
@@ -46,7 +46,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   /// When the leader last began to wait for the answer to an append, or got one. If no answer arrives for long after
   /// that, the appends in transit count as lost.
   package private(set) var appendWaitStart: Instant
-  private var probeIsOut = false
+  private var isProbeInFlight = false
   /// The number of unanswered probes. Only the first one carries entries, so that a dead member costs little.
   package private(set) var unansweredProbes = 0
 
@@ -78,7 +78,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   package func maySend(appendsMax: Int, bytesMax: Int) -> Bool {
     guard self.hasWritableDisk else { return false }
     return switch self.state {
-    case .probe: !self.probeIsOut
+    case .probe: !self.isProbeInFlight
     case .replicate: self.appendsInFlight < appendsMax && self.bytesInFlight < bytesMax
     case .snapshot: false
     }
@@ -87,7 +87,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   /// Call this when an append with the entries from `next` through `last` is sent.
   package mutating func appendSent(through last: LogIndex, byteCount: Int, at now: Instant) {
     if self.state == .probe {
-      self.probeIsOut = true
+      self.isProbeInFlight = true
       self.unansweredProbes += 1
       self.appendWaitStart = now
       return
@@ -102,7 +102,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   package mutating func logMatched(_ index: LogIndex, at now: Instant) -> Bool {
     let isNews = index > self.match
     self.match = max(self.match, index)
-    if isNews { self.refusals = nil }
+    if isNews { self.diskFullRefusalPeriod = nil }
     self.appendWaitStart = now
     if self.state == .probe {
       self.become(.replicate, next: self.match.next, at: now)
@@ -144,15 +144,15 @@ package struct ReplicationProgress: Hashable, Sendable {
   /// The member has no disk space for these entries. It gets no more until it reports that it can write again.
   package mutating func entriesRefused(at now: Instant) {
     self.hasWritableDisk = false
-    self.refusals = (self.refusals?.lowerBound ?? now)...now
+    self.diskFullRefusalPeriod = (self.diskFullRefusalPeriod?.lowerBound ?? now)...now
     self.appendsLost(at: now)
   }
 
   /// Whether the member has refused the same entry again after this time. In between, it reported that it could write:
   /// a member gets no entries while it cannot.
   package func hasRefusedNextEntry(for nanoseconds: UInt64) -> Bool {
-    guard let refusals else { return false }
-    return refusals.upperBound >= refusals.lowerBound.advanced(by: nanoseconds)
+    guard let diskFullRefusalPeriod else { return false }
+    return diskFullRefusalPeriod.upperBound >= diskFullRefusalPeriod.lowerBound.advanced(by: nanoseconds)
   }
 
   /// Treats all appends in transit as lost.
@@ -160,7 +160,7 @@ package struct ReplicationProgress: Hashable, Sendable {
     switch self.state {
     case .snapshot: break
     case .probe:
-      self.probeIsOut = false
+      self.isProbeInFlight = false
       self.appendWaitStart = now
     case .replicate:
       self.become(.probe, next: self.match.next, at: now)
@@ -171,7 +171,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   /// Whether an append has been in transit for so long that it counts as lost.
   package func hasTimedOutAppend(probeLimit: UInt64, limit: UInt64, at now: Instant) -> Bool {
     switch self.state {
-    case .probe: self.probeIsOut && now >= self.appendWaitStart.advanced(by: probeLimit)
+    case .probe: self.isProbeInFlight && now >= self.appendWaitStart.advanced(by: probeLimit)
     case .replicate: self.appendsInFlight > 0 && now >= self.appendWaitStart.advanced(by: limit)
     case .snapshot: false
     }
@@ -184,7 +184,7 @@ package struct ReplicationProgress: Hashable, Sendable {
     guard self.state == .snapshot else { return }
     self.become(.probe, next: max(self.match, index ?? self.match).next, at: now)
     // After a failure, wait as long as for a lost probe before trying again.
-    if index == nil { self.probeIsOut = true }
+    if index == nil { self.isProbeInFlight = true }
   }
 
   private mutating func become(_ state: State, next: LogIndex, at now: Instant) {
@@ -193,7 +193,7 @@ package struct ReplicationProgress: Hashable, Sendable {
     self.window.removeAll(keepingCapacity: true)
     self.answeredInWindowCount = 0
     self.bytesInFlight = 0
-    self.probeIsOut = false
+    self.isProbeInFlight = false
     self.unansweredProbes = 0
     self.appendWaitStart = now
   }

@@ -9,7 +9,7 @@ package struct WriteTracker: Hashable, Sendable {
     var id: WriteID
     var through: LogIndex  // The last entry that this write makes durable. A truncation lowers it.
     var carriesHardState: Bool
-    var handedOver: Instant
+    var submittedAt: Instant
   }
 
   /// Entries through this index are durable, and belong to the present log.
@@ -58,7 +58,7 @@ package struct WriteTracker: Hashable, Sendable {
   }
 
   /// When the oldest unfinished write was issued.
-  package var oldestPendingWriteTime: Instant? { self.pending.first?.handedOver }
+  package var oldestPendingWriteTime: Instant? { self.pending.first?.submittedAt }
 
   package func hasUnwrittenState(through last: LogIndex) -> Bool {
     self.hardStateIsDirty || self.truncation != nil || self.nextEntryToWrite <= last
@@ -74,7 +74,7 @@ package struct WriteTracker: Hashable, Sendable {
       entries: log.headers(from: self.nextEntryToWrite, countMax: .max, byteCountMax: .max))
     self.pending.append(
       Pending(
-        id: write.id, through: log.lastIndex, carriesHardState: self.hardStateIsDirty, handedOver: now))
+        id: write.id, through: log.lastIndex, carriesHardState: self.hardStateIsDirty, submittedAt: now))
     self.hardStateIsDirty = false
     self.truncation = nil
     self.nextEntryToWrite = log.lastIndex.next

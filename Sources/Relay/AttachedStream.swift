@@ -53,10 +53,10 @@ final class AttachedStream: StreamReceiver {
     }
   }
 
-  func receivedAll() { self.port.finishReceiver() }
+  func peerFinishedSending() { self.port.finishReceiver() }
 
   /// Does nothing: the hub decides when the program must detach.
-  func serverStopping() {}
+  func serverBeganShutdown() {}
 
   private func handle(_ request: FastHostingRequest) throws(MessageError) {
     guard case .replies(let replies) = request else { throw .invalid(field: "request") }

@@ -15,14 +15,14 @@ package final class MessageHub: Sendable {
     var hasEnded = false
     /// Callers of ``waitUntilEnding()``.
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
   }
 
   /// An attached program.
   private struct AttachedProgram {
     let program: Program
     /// The capacity of the program's mailbox, which senders share.
-    let places: SharedLimit
+    let mailboxLimit: SharedLimit
   }
 
   /// The directory of the process's credential. Clients address the services by this directory.
@@ -60,8 +60,8 @@ package final class MessageHub: Sendable {
   /// Returns as soon as the hub begins to end, or the task is cancelled. Programs may still be attached then.
   package func waitUntilEnding() async {
     let number = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
@@ -140,7 +140,7 @@ package final class MessageHub: Sendable {
   ) throws(MessageError) {
     let isFull = self.state.withLock { state -> Bool in
       state.attachedPrograms[actor] = AttachedProgram(
-        program: program, places: SharedLimit(MessageLimits.mailboxMessageCountMax))
+        program: program, mailboxLimit: SharedLimit(MessageLimits.mailboxMessageCountMax))
       for service in services {
         let group = state.groups[service] ?? BalancedActorGroup(in: self.runtime)
         do { try group.join(actor) } catch { return true }
@@ -205,7 +205,7 @@ package final class MessageHub: Sendable {
     var failure = destination.notFoundError
     for actor in try self.receivers(destination) where !actor.isEndingOrEnded {
       guard let host = self.state.withLock({ $0.attachedPrograms[actor] }) else { continue }
-      if let place = host.places.reserve(for: sender.path, mayUseReserve: sender.mayUseReserve) {
+      if let place = host.mailboxLimit.reserve(for: sender.path, mayUseReserve: sender.mayUseReserve) {
         return Receiver(actor: actor, confirms: host.program.confirmsMessages, place: place)
       }
       failure = .mailboxFull

@@ -101,7 +101,7 @@ final class MessageSession: OperationReceiver {
     }
     // Check the credential again: it may have been removed since the stream began.
     guard self.permissions.confirms(self.caller) else { throw MessageError.permissionDenied }
-    if request.acceptsResultsOfSends { self.oneWayMessages.acceptsResultsOfReceived = true }
+    if request.acceptsResultsOfSends { self.oneWayMessages.callerAcceptsDeliveryReceipts = true }
     guard request.messages.count <= MessageLimits.sessionMessagesPerRequestMax else {
       throw MessageError.tooLarge(
         field: "messages", limit: MessageLimits.sessionMessagesPerRequestMax, found: request.messages.count)
@@ -255,7 +255,7 @@ final class MessageSession: OperationReceiver {
         count += 1
         byteCount += heldByteCount
       case .sent(let numbers, let error):
-        for id in self.oneWayMessages.recordOutcomeForIndividualResults(numbers, isReceived: error == nil) {
+        for id in self.oneWayMessages.recordOutcomeReturningIDsToAnswer(numbers, isReceived: error == nil) {
           let result: FastMessageSessionResponse.Result =
             if let error { .init(id, error.status) } else { .init(id: id, .payload(FastPayload())) }
           response.results.append(result)

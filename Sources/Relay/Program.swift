@@ -17,7 +17,7 @@ final class Program: Sendable {
   private struct CallsInProgress {
     /// By call number. Releasing an entry without an answer tells the caller that none will come.
     var calls: [UInt64: Ask<IncomingMessage, ProgramReply>] = [:]
-    var lastCall: UInt64 = 0
+    var lastCallNumber: UInt64 = 0
     var hasEnded = false
     /// The program's actor, while it waits for a call to finish. At most one.
     var waiter: CheckedContinuation<Void, Never>?
@@ -99,9 +99,9 @@ final class Program: Sendable {
         }
       }
       guard state.calls.count < self.concurrency else { return (nil, gone) }
-      state.lastCall += 1
-      state.calls[state.lastCall] = ask
-      return (state.lastCall, gone)
+      state.lastCallNumber += 1
+      state.calls[state.lastCallNumber] = ask
+      return (state.lastCallNumber, gone)
     }
     // Release the calls outside the lock, because this notifies their callers.
     withExtendedLifetime(gone) {}

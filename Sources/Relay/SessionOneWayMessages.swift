@@ -18,7 +18,7 @@ struct SessionOneWayMessages {
   }
 
   /// Whether the caller accepts results for messages that were received.
-  var acceptsResultsOfReceived = false
+  var callerAcceptsDeliveryReceipts = false
   private var messages = Deque<(id: UInt64, stage: Stage)>()
   /// The number of the first message. Each added message gets the next number.
   private var firstNumber = 0
@@ -39,12 +39,12 @@ struct SessionOneWayMessages {
   /// Records the outcome of messages.
   ///
   /// - Returns: the ids of the messages that need a result of their own.
-  mutating func recordOutcomeForIndividualResults(_ numbers: Range<Int>, isReceived: Bool) -> [UInt64] {
+  mutating func recordOutcomeReturningIDsToAnswer(_ numbers: Range<Int>, isReceived: Bool) -> [UInt64] {
     var ids: [UInt64] = []
     for number in numbers {
       let index = number - self.firstNumber
       guard self.messages.indices.contains(index), self.messages[index].stage == .waiting else { continue }
-      let isCounted = isReceived && (index == 0 || !self.acceptsResultsOfReceived)
+      let isCounted = isReceived && (index == 0 || !self.callerAcceptsDeliveryReceipts)
       if !isCounted { ids.append(self.messages[index].id) }
       self.messages[index].stage = isCounted ? .received : .resultSent
       self.removeCompleted()

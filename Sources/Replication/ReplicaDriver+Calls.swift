@@ -26,8 +26,8 @@ extension ReplicaDriver {
       guard !state.isStopped else { return Refusal(.closed) }
       if let term, state.replica.hardState.term.rawValue != term { return Refusal(.leadershipLost) }
       if !hasRoom, state.replica.role == .leader { return self.refuseAndTransferLeadership(&state) }
-      state.lastProposal += 1
-      let id = ProposalID(state.lastProposal)
+      state.lastProposalID += 1
+      let id = ProposalID(state.lastProposalID)
       var effects = state.takeEffectsBuffer()
       defer { state.returnEffectsBuffer(&effects) }
       state.replica.step(.propose(id, byteCount: byteCount), at: MonotonicClock.now, into: &effects)
@@ -35,7 +35,7 @@ extension ReplicaDriver {
         switch effect {
         case .accepted(_, let position):
           state.payloads.insert(.change(change), index: position.index.rawValue, term: position.term.rawValue)
-          state.waiting[position.index.rawValue] = (position.term.rawValue, pending)
+          state.proposalsByIndex[position.index.rawValue] = (position.term.rawValue, pending)
         case .rejected(_, let why): return Refusal(StoreError(why))
         default: break
         }
@@ -60,10 +60,10 @@ extension ReplicaDriver {
     var refusal = Refusal(.noSpace)
     let now = MonotonicClock.now
     let isSoon =
-      state.lastLeadershipTransfer.map { now.nanoseconds < $0.nanoseconds + Self.leadershipTransferIntervalMin }
+      state.lastFullDiskTransferAt.map { now.nanoseconds < $0.nanoseconds + Self.leadershipTransferIntervalMin }
       ?? false
     guard !isSoon, state.transfer == nil, state.replica.status.membership.voters.count > 1 else { return refusal }
-    state.lastLeadershipTransfer = now
+    state.lastFullDiskTransferAt = now
     var effects: [Effect] = []
     state.replica.step(.transferLeadership(to: nil), at: now, into: &effects)
     state.replica.flush(at: now, into: &effects)
@@ -76,7 +76,7 @@ extension ReplicaDriver {
   /// Calls a function once everything proposed so far is on this member's disk. Never calls it if the member stops
   /// earlier.
   package func whenPersisted(_ body: @escaping @Sendable () -> Void) {
-    self.state.withLock { $0.diskWatchers.append(($0.replica.status.last.index.rawValue, body)) }
+    self.state.withLock { $0.persistenceCallbacks.append(($0.replica.status.last.index.rawValue, body)) }
   }
 
   // MARK: Reading
@@ -93,12 +93,12 @@ extension ReplicaDriver {
           deferredWork.reads.append((ReadWaiter(continuation: continuation), .failure(.closed)))
           return deferredWork
         }
-        state.lastRead += 1
-        state.reads[ReadID(state.lastRead)] = ReadWaiter(continuation: continuation)
+        state.lastReadID += 1
+        state.reads[ReadID(state.lastReadID)] = ReadWaiter(continuation: continuation)
         var effects = state.takeEffectsBuffer()
         defer { state.returnEffectsBuffer(&effects) }
         let now = MonotonicClock.now
-        state.replica.step(.read(ReadID(state.lastRead)), at: now, into: &effects)
+        state.replica.step(.read(ReadID(state.lastReadID)), at: now, into: &effects)
         state.replica.flush(at: now, into: &effects)
         return self.perform(effects, &state)
       }
@@ -202,11 +202,11 @@ extension ReplicaDriver {
   package func changeMembership(to target: Membership, expecting index: Raft.LogIndex) throws(StoreError) {
     let (rejection, deferredWork) = self.state.withLock { state -> (StoreError?, DeferredWork) in
       guard !state.isStopped else { return (.closed, DeferredWork()) }
-      state.lastProposal += 1
+      state.lastProposalID += 1
       var effects: [Effect] = []
       let now = MonotonicClock.now
       state.replica.step(
-        .changeMembership(ProposalID(state.lastProposal), to: target, expecting: index), at: now, into: &effects)
+        .changeMembership(ProposalID(state.lastProposalID), to: target, expecting: index), at: now, into: &effects)
       state.replica.flush(at: now, into: &effects)
       var rejection: StoreError?
       for case .rejected(_, let why) in effects { rejection = StoreError(why) }

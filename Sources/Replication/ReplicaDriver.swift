@@ -40,31 +40,31 @@ package final class ReplicaDriver: Sendable {
   struct State {
     var replica: Replica
     var payloads: PayloadCache
-    var lastProposal: UInt64 = 0
+    var lastProposalID: UInt64 = 0
     /// Callers that wait for entries proposed by this member as a leader, by index.
-    var waiting: [UInt64: (term: UInt64, pending: PendingChange)] = [:]
-    var lastRead: UInt64 = 0
+    var proposalsByIndex: [UInt64: (term: UInt64, pending: PendingChange)] = [:]
+    var lastReadID: UInt64 = 0
     var reads: [ReadID: ReadWaiter] = [:]
     /// Reads that wait for an index to be applied.
-    var confirmed: [(index: UInt64, waiter: ReadWaiter)] = []
+    var readsAwaitingApply: [(index: UInt64, waiter: ReadWaiter)] = []
     var applied: UInt64
     /// The last entry that may be applied.
-    var applying: UInt64
+    var applyRequestedThrough: UInt64
     /// When an entry was last applied, or began to wait for that; nanoseconds.
-    var lastApplied: UInt64 = 0
+    var lastApplyProgressAt: UInt64 = 0
     /// Whether the consensus was told that the disk does not answer.
     var isStalled = false
     /// Messages that wait for payloads from the disk, by member and in order.
     var outbox: [MemberID: [Message]] = [:]
-    var fetching: Set<MemberID> = []
+    var membersWithPayloadFetch: Set<MemberID> = []
     var snapshotsWanted: [MemberID: UInt64] = [:]
     var transfer: CheckedContinuation<TransferResult, Never>?
     /// When leadership was last transferred because this member's disk was full.
-    var lastLeadershipTransfer: Raft.Instant?
+    var lastFullDiskTransferAt: Raft.Instant?
     /// Callers that wait for a leader, with their deadlines.
     var leaderWaiters: [(deadline: UInt64, continuation: CheckedContinuation<Void, Never>)] = []
     /// Callbacks for entries that reach this member's disk. Used only for tracing.
-    var diskWatchers: [(index: UInt64, body: @Sendable () -> Void)] = []
+    var persistenceCallbacks: [(index: UInt64, body: @Sendable () -> Void)] = []
     var isOutOfSpace = false
     /// Until this time, the member accepts no entries, because one did not fit on its disk.
     var refusesEntriesUntil: UInt64 = 0
@@ -94,7 +94,7 @@ package final class ReplicaDriver: Sendable {
     /// The thread checks the target at this time at the latest, even if it is not woken.
     var sleepsUntil: UInt64 = 0
     /// The shortest delay with which the target was moved to an earlier time since the thread last checked.
-    var shortest = UInt64.max
+    var shortestRecentDelay = UInt64.max
     var isStopped = false
     var isRunning = false
   }
@@ -141,7 +141,7 @@ package final class ReplicaDriver: Sendable {
     self.applyStallTimeout = (configuration.storageStallLimit * 5).clampedNanoseconds
     let applied = log.applied.rawValue
     self.state = Mutex(
-      State(replica: replica, payloads: PayloadCache(applied: applied), applied: applied, applying: applied))
+      State(replica: replica, payloads: PayloadCache(applied: applied), applied: applied, applyRequestedThrough: applied))
     store.setOwner(self)
     store.setRetainsEntries(membership.members.count > 1)
   }
@@ -194,17 +194,17 @@ package final class ReplicaDriver: Sendable {
     var waiters: [CheckedContinuation<Void, Never>] = []
     let (pending, reads, transfer) = self.state.withLock { state in
       state.isStopped = true
-      let pending = state.waiting.values.map(\.pending)
-      let reads = Array(state.reads.values) + state.confirmed.map(\.waiter)
+      let pending = state.proposalsByIndex.values.map(\.pending)
+      let reads = Array(state.reads.values) + state.readsAwaitingApply.map(\.waiter)
       let transfer = state.transfer
-      state.waiting = [:]
+      state.proposalsByIndex = [:]
       state.reads = [:]
-      state.confirmed = []
+      state.readsAwaitingApply = []
       state.transfer = nil
       state.outbox = [:]
       waiters = state.leaderWaiters.map(\.continuation)
       state.leaderWaiters = []
-      state.diskWatchers = []
+      state.persistenceCallbacks = []
       return (pending, reads, transfer)
     }
     self.membersAwaitingPayloadsContinuation.finish()
@@ -226,8 +226,8 @@ package final class ReplicaDriver: Sendable {
         // Do not sleep forever, because writes that found no disk space must be retried. Each read sets a short timer,
         // in case the member that it asks does not answer. So while there are reads, check at short intervals instead
         // of being woken.
-        timer.sleepsUntil = min(timer.target, now + min(timer.shortest, Self.diskRetryInterval))
-        timer.shortest = .max
+        timer.sleepsUntil = min(timer.target, now + min(timer.shortestRecentDelay, Self.diskRetryInterval))
+        timer.shortestRecentDelay = .max
         return (timer.sleepsUntil, timer.isStopped)
       }
       if isStopped { break }
@@ -252,9 +252,9 @@ package final class ReplicaDriver: Sendable {
   /// problem.
   private func detectApplyStall() {
     let change = self.state.withLock { state -> Bool? in
-      let silence = MonotonicClock.now.nanoseconds - state.lastApplied
+      let silence = MonotonicClock.now.nanoseconds - state.lastApplyProgressAt
       // A full disk is different: its data can still be read.
-      let isStalled = state.applying > state.applied && silence >= self.applyStallTimeout && !state.isOutOfSpace
+      let isStalled = state.applyRequestedThrough > state.applied && silence >= self.applyStallTimeout && !state.isOutOfSpace
       defer { state.isStalled = isStalled }
       return isStalled == state.isStalled ? nil : isStalled
     }
@@ -281,7 +281,7 @@ package final class ReplicaDriver: Sendable {
     self.timer.withLock { timer in
       if instant.nanoseconds < timer.target {
         let now = MonotonicClock.now.nanoseconds
-        timer.shortest = min(timer.shortest, max(instant.nanoseconds, now + 1) - now)
+        timer.shortestRecentDelay = min(timer.shortestRecentDelay, max(instant.nanoseconds, now + 1) - now)
       }
       timer.target = instant.nanoseconds
       return instant.nanoseconds < timer.sleepsUntil
@@ -310,7 +310,7 @@ package final class ReplicaDriver: Sendable {
   /// Work to do after the lock is released. This includes waking threads that need the lock: otherwise they would block
   /// at once, and need to be woken again.
   struct DeferredWork {
-    var hasSent = false
+    var needsTransportFlush = false
     var wakesTimer = false
     /// Entries through this index may be applied.
     var apply: StoreLogIndex?
@@ -318,10 +318,10 @@ package final class ReplicaDriver: Sendable {
     var reads: [(waiter: ReadWaiter, result: Result<Void, StoreError>)] = []
     var transfers: [(continuation: CheckedContinuation<TransferResult, Never>, result: TransferResult)] = []
     var leaderWaiters: [CheckedContinuation<Void, Never>] = []
-    var diskWatchers: [@Sendable () -> Void] = []
+    var persistenceCallbacks: [@Sendable () -> Void] = []
     var violations: [Violation] = []
     var hasChanged = false
-    var fetches: [MemberID] = []
+    var membersNeedingPayloads: [MemberID] = []
     /// A bug that makes the log incomplete. This member must stop.
     var fault: StoreError?
   }
@@ -329,19 +329,19 @@ package final class ReplicaDriver: Sendable {
   func runDeferredWork(_ deferredWork: DeferredWork) {
     if let fault = deferredWork.fault { self.end(fault) }
     // Send first: the network takes longest.
-    if deferredWork.hasSent { self.transport.flush() }
+    if deferredWork.needsTransportFlush { self.transport.flush() }
     if deferredWork.wakesTimer { self.timer.wakeAll() }
     // Apply next: callers are waiting for it, and it often finishes at once.
     if let index = deferredWork.apply { self.store.apply(through: index) }
     for waiter in deferredWork.leaderWaiters { waiter.resume() }
-    for watcher in deferredWork.diskWatchers { watcher() }
+    for watcher in deferredWork.persistenceCallbacks { watcher() }
     for item in deferredWork.results { item.pending.complete(item.result) }
     for read in deferredWork.reads { read.waiter.continuation.resume(returning: read.result) }
     for transfer in deferredWork.transfers { transfer.continuation.resume(returning: transfer.result) }
     let observer = self.observer.withLock { $0 }
     for violation in deferredWork.violations { observer.violated(violation) }
     if deferredWork.hasChanged || deferredWork.fault != nil { observer.changed() }
-    for member in deferredWork.fetches { self.membersAwaitingPayloadsContinuation.yield(member) }
+    for member in deferredWork.membersNeedingPayloads { self.membersAwaitingPayloadsContinuation.yield(member) }
   }
 
   func perform(_ effects: [Effect], _ state: inout State) -> DeferredWork {
@@ -359,15 +359,15 @@ package final class ReplicaDriver: Sendable {
         }
       case .apply(let index):
         deferredWork.apply = StoreLogIndex(index.rawValue)
-        if state.applying <= state.applied { state.lastApplied = MonotonicClock.now.nanoseconds }
-        state.applying = index.rawValue
+        if state.applyRequestedThrough <= state.applied { state.lastApplyProgressAt = MonotonicClock.now.nanoseconds }
+        state.applyRequestedThrough = index.rawValue
       case .accepted, .rejected: break  // Handled where the change was proposed.
       case .readReady(let id, let index):
         guard let waiter = state.reads.removeValue(forKey: id) else { continue }
         if index.rawValue <= state.applied {
           deferredWork.reads.append((waiter, .success(())))
         } else {
-          state.confirmed.append((index.rawValue, waiter))
+          state.readsAwaitingApply.append((index.rawValue, waiter))
         }
       case .readFailed(let id, let why):
         guard let waiter = state.reads.removeValue(forKey: id) else { continue }
@@ -385,13 +385,13 @@ package final class ReplicaDriver: Sendable {
           state.leaderWaiters = []
         } else {
           // It is unknown when the entries that these reads wait for will arrive.
-          deferredWork.reads += state.confirmed.map { ($0.waiter, .failure(.notLeader)) }
-          state.confirmed = []
+          deferredWork.reads += state.readsAwaitingApply.map { ($0.waiter, .failure(.notLeader)) }
+          state.readsAwaitingApply = []
         }
         guard leadership.role != .leader else { continue }
         // These callers retry at the next leader, with the same operation id.
-        deferredWork.results += state.waiting.values.map { ($0.pending, .failure(.leadershipLost)) }
-        state.waiting = [:]
+        deferredWork.results += state.proposalsByIndex.values.map { ($0.pending, .failure(.leadershipLost)) }
+        state.proposalsByIndex = [:]
         state.snapshotsWanted = [:]
         state.outbox = [:]
       case .transferEnded(_, let result):
@@ -400,10 +400,10 @@ package final class ReplicaDriver: Sendable {
       case .violation(let violation): deferredWork.violations.append(violation)
       }
     }
-    if !state.diskWatchers.isEmpty {
+    if !state.persistenceCallbacks.isEmpty {
       let persisted = state.replica.status.persisted.rawValue
-      deferredWork.diskWatchers = state.diskWatchers.filter { $0.index <= persisted }.map(\.body)
-      state.diskWatchers.removeAll { $0.index <= persisted }
+      deferredWork.persistenceCallbacks = state.persistenceCallbacks.filter { $0.index <= persisted }.map(\.body)
+      state.persistenceCallbacks.removeAll { $0.index <= persisted }
     }
     return deferredWork
   }
@@ -440,18 +440,18 @@ package final class ReplicaDriver: Sendable {
 
   private func send(_ message: Message, to member: MemberID, _ state: inout State, _ deferredWork: inout DeferredWork) {
     guard case .append(_, let entries, _) = message.body, !entries.isEmpty else {
-      deferredWork.hasSent = true
+      deferredWork.needsTransportFlush = true
       return self.transport.send(message, payloads: [], to: member)
     }
     if state.outbox[member] == nil, let payloads = state.payloads.payloads(of: message) {
-      deferredWork.hasSent = true
+      deferredWork.needsTransportFlush = true
       return self.transport.send(message, payloads: payloads, to: member)
     }
     // Keep the order. Otherwise the member would ask for entries that are already on their way.
     let waiting = state.outbox[member, default: []].count
     guard waiting < Self.memberOutboxCountMax else { return }
     state.outbox[member, default: []].append(message)
-    if state.fetching.insert(member).inserted { deferredWork.fetches.append(member) }
+    if state.membersWithPayloadFetch.insert(member).inserted { deferredWork.membersNeedingPayloads.append(member) }
   }
 
   private static let memberOutboxCountMax = 128
@@ -472,7 +472,7 @@ package final class ReplicaDriver: Sendable {
       let next = self.state.withLock { state -> Message? in
         guard !state.isStopped, let first = state.outbox[member]?.first else {
           state.outbox[member] = nil
-          state.fetching.remove(member)
+          state.membersWithPayloadFetch.remove(member)
           return nil
         }
         state.outbox[member]?.removeFirst()
@@ -623,7 +623,7 @@ extension ReplicaDriver: LogOwner {
     self.observer.withLock { $0 }.applied(entries)
     let deferredWork = self.state.withLock { state in
       var deferredWork = DeferredWork()
-      state.lastApplied = MonotonicClock.now.nanoseconds
+      state.lastApplyProgressAt = MonotonicClock.now.nanoseconds
       for entry in entries {
         state.applied = entry.index.rawValue
         guard let waiting = state.waiting.removeValue(forKey: entry.index.rawValue) else { continue }
@@ -632,9 +632,9 @@ extension ReplicaDriver: LogOwner {
         deferredWork.results.append((waiting.pending, result))
       }
       state.payloads.applied(through: state.applied)
-      if !state.confirmed.isEmpty {
-        deferredWork.reads += state.confirmed.filter { $0.index <= state.applied }.map { ($0.waiter, .success(())) }
-        state.confirmed.removeAll { $0.index <= state.applied }
+      if !state.readsAwaitingApply.isEmpty {
+        deferredWork.reads += state.readsAwaitingApply.filter { $0.index <= state.applied }.map { ($0.waiter, .success(())) }
+        state.readsAwaitingApply.removeAll { $0.index <= state.applied }
       }
       return deferredWork
     }

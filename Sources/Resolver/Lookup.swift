@@ -59,7 +59,7 @@ final class Lookup {
   private func run(
     on channel: ares_channel, seed: UInt64, deadline: ContinuousClock.Instant, _ cancellation: LookupCancellation
   ) throws(LookupFailure) -> [ResolvedAddress] {
-    self.askForServices(on: channel)
+    self.querySRVRecords(on: channel)
     do {
       try self.wait(on: channel, until: deadline, cancellation) {
         if case .waiting = self.services { false } else { true }
@@ -76,7 +76,7 @@ final class Lookup {
       self.targets = Self.targets(ServiceRecord.ordered(records, using: &random))
     case .failed(let status):
       // Some servers do not know SRV records, or refuse such queries.
-      failure = Self.isAbsence(status) ? nil : status
+      failure = Self.meansNotFound(status) ? nil : status
       self.targets = [Target(name: self.request.name, port: self.request.defaultPort)]
     }
     for target in self.targets { self.askForAddresses(of: target, on: channel) }
@@ -122,11 +122,11 @@ final class Lookup {
     let name = self.request.name
     // A server that did not answer may know the name. So its error takes precedence over "not found".
     let failures = ([failure] + self.targets.map { $0.status ?? ARES_ETIMEOUT }).compactMap { $0 }
-    guard let worst = failures.first(where: { !Self.isAbsence($0) }) else { throw .error(.notFound(name)) }
+    guard let worst = failures.first(where: { !Self.meansNotFound($0) }) else { throw .error(.notFound(name)) }
     throw .error(Self.error(worst, name))
   }
 
-  private static func isAbsence(_ status: Int32) -> Bool { status == ARES_ENOTFOUND || status == ARES_ENODATA }
+  private static func meansNotFound(_ status: Int32) -> Bool { status == ARES_ENOTFOUND || status == ARES_ENODATA }
 
   private static func error(_ status: Int32, _ name: DNSName) -> ResolverError {
     switch status {
@@ -141,7 +141,7 @@ final class Lookup {
 
   // MARK: Queries
 
-  private func askForServices(on channel: ares_channel) {
+  private func querySRVRecords(on channel: ares_channel) {
     let argument = Unmanaged.passUnretained(self).toOpaque()
     // The class and type numbers are from RFC 1035 and RFC 2782.
     ares_query(

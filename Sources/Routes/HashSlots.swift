@@ -43,7 +43,7 @@ struct HashSlots: Sendable {
   mutating func insert(_ index: UInt32, hash: UInt64) {
     let needed = Self.slotCount(for: self.count + 1)
     if needed > self.slots.count { self.grow(to: needed) }
-    self.place(Slot(tag: Self.tag(of: hash), index: index))
+    self.storeInFreeSlot(Slot(tag: Self.tag(of: hash), index: index))
     self.count += 1
   }
 
@@ -75,10 +75,10 @@ struct HashSlots: Sendable {
   private mutating func grow(to slotCount: Int) {
     let old = self.slots
     self.slots = Array(repeating: Slot(tag: 0, index: Self.none), count: slotCount)
-    for slot in old where slot.index != Self.none { self.place(slot) }
+    for slot in old where slot.index != Self.none { self.storeInFreeSlot(slot) }
   }
 
-  private mutating func place(_ slot: Slot) {
+  private mutating func storeInFreeSlot(_ slot: Slot) {
     let mask = self.slots.count - 1
     var position = Int(slot.tag) & mask
     while self.slots[position].index != Self.none { position = (position + 1) & mask }

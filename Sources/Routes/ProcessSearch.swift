@@ -301,7 +301,7 @@ package struct ProcessSearch: Sendable {
     // Continue above only after an empty answer from a cluster on the path to the scope. A process elsewhere answers
     // for all directories up to the root.
     guard self.queryWithRaisedScope.kind == .nearest, found.isEmpty, isDescending else { return self.finish(found) }
-    self.limit(found.lifetime)
+    self.capLifetime(found.lifetime)
     var lowest = self.askedDirectory
     while let link = self.redirectingClusters.popLast() {
       guard let nearest = link.nearestAbove else { break }
@@ -309,7 +309,7 @@ package struct ProcessSearch: Sendable {
         self.note(.found(nearest))
         return self.finish(nearest)
       }
-      self.limit(nearest.lifetime)
+      self.capLifetime(nearest.lifetime)
       lowest = link.directory
     }
     guard let parent = lowest.parent else { return self.finish(found) }
@@ -331,12 +331,12 @@ package struct ProcessSearch: Sendable {
     return isInside && found.processes.allSatisfy { $0.path.parent == directory }
   }
 
-  private mutating func limit(_ lifetime: Duration) {
+  private mutating func capLifetime(_ lifetime: Duration) {
     self.lifetimeMax = min(self.lifetimeMax ?? lifetime, lifetime)
   }
 
   private mutating func finish(_ found: MatchingProcesses) -> Step {
-    self.limit(found.lifetime)
+    self.capLifetime(found.lifetime)
     let result = MatchingProcesses(
       directory: found.directory, processes: found.processes, lifetime: self.lifetimeMax ?? found.lifetime,
       isStale: self.mayBeStale || found.mayBeStale)

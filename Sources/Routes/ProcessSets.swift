@@ -32,7 +32,7 @@ struct ProcessSets: Sendable {
   var byteCount: Int { self.sets.byteCount + self.slots.byteCount + self.heapByteCount }
 
   @inline(__always)
-  func isDead(_ index: UInt32) -> Bool { self.sets[index].processes.isEmpty }
+  func hasNoProcesses(_ index: UInt32) -> Bool { self.sets[index].processes.isEmpty }
 
   func processes(_ index: UInt32) -> [KnownProcess] { self.sets[index].processes }
 
@@ -52,7 +52,7 @@ struct ProcessSets: Sendable {
 
   mutating func release(_ index: UInt32) {
     self.sets[index].link -= 1
-    if self.isDead(index) { self.unreachableRouteCount -= 1 }
+    if self.hasNoProcesses(index) { self.unreachableRouteCount -= 1 }
     guard self.sets[index].link == 0 else { return }
     self.slots.remove(index, hash: self.sets[index].hash)
     self.heapByteCount -= Self.heapByteCount(of: self.sets[index].processes)

@@ -52,8 +52,8 @@ package struct QueryTable<Query: Hashable & Sendable, Waiter: Sendable>: Sendabl
   }
 
   /// Removes and returns a waiter that no longer waits. Returns nil when it already has its result.
-  package mutating func leave(_ query: Query, where isTheOne: (Waiter) -> Bool) -> Waiter? {
-    guard let index = self.waiters[query]?.firstIndex(where: isTheOne) else { return nil }
+  package mutating func leave(_ query: Query, where matches: (Waiter) -> Bool) -> Waiter? {
+    guard let index = self.waiters[query]?.firstIndex(where: matches) else { return nil }
     self.waiterCount -= 1
     return self.waiters[query]?.remove(at: index)
   }

@@ -35,9 +35,9 @@ package struct RouteTable: Sendable {
   /// The maximum number of background searches that run at the same time.
   package static let backgroundLookupCountMax = 64
   /// The maximum number of subtrees for which the table remembers that a search would be useless.
-  private static let subtreesOfParentMax = 4_096
+  private static let subtreesStoredByParentMax = 4_096
   /// After this time, a background search that has not ended no longer prevents another one for the same directory.
-  package static let unfinishedLookupBlockMax = Duration.seconds(5)
+  package static let runningLookupLifetime = Duration.seconds(5)
 
   package var trie: RouteTrie
   /// The directory that the process's own cluster serves; nil for a client, which has no cluster.
@@ -49,7 +49,7 @@ package struct RouteTable: Sendable {
   private var runningLookups: [LookupSubtree: RouteTime] = [:]
   /// The subtrees that the parent cluster stores itself, and until when no search for them begins, because it would be
   /// useless.
-  private var subtreesOfParent: [LookupSubtree: RouteTime] = [:]
+  private var subtreesStoredByParent: [LookupSubtree: RouteTime] = [:]
 
   /// The part of the tree that one background search covers.
   private struct LookupSubtree: Hashable, Sendable {
@@ -225,14 +225,14 @@ package struct RouteTable: Sendable {
   private mutating func beginBackgroundLookup(_ query: FindQuery, now: RouteTime) -> FindQuery? {
     guard self.parentCluster != nil else { return nil }
     let subtree = self.subtreeBesideHome(of: query.scope)
-    for until in [self.runningLookups[subtree], self.subtreesOfParent[subtree]] {
+    for until in [self.runningLookups[subtree], self.subtreesStoredByParent[subtree]] {
       if let until, until > now { return nil }
     }
     if self.runningLookups[subtree] == nil && self.runningLookups.count >= Self.backgroundLookupCountMax {
       self.runningLookups = self.runningLookups.filter { $0.value > now }
       guard self.runningLookups.count < Self.backgroundLookupCountMax else { return nil }
     }
-    self.runningLookups[subtree] = now + Self.unfinishedLookupBlockMax
+    self.runningLookups[subtree] = now + Self.runningLookupLifetime
     return query
   }
 
@@ -242,13 +242,13 @@ package struct RouteTable: Sendable {
     let isAboveHome = self.home.map { query.scope.isSameOrAncestor(of: $0) } ?? false
     let subtree = self.subtreeBesideHome(of: query.scope)
     self.runningLookups[subtree] = nil
-    self.subtreesOfParent[subtree] = nil
+    self.subtreesStoredByParent[subtree] = nil
     guard isOwn, !isAboveHome else { return }
-    if self.subtreesOfParent.count >= Self.subtreesOfParentMax {
-      self.subtreesOfParent = self.subtreesOfParent.filter { $0.value > now }
-      guard self.subtreesOfParent.count < Self.subtreesOfParentMax else { return }
+    if self.subtreesStoredByParent.count >= Self.subtreesStoredByParentMax {
+      self.subtreesStoredByParent = self.subtreesStoredByParent.filter { $0.value > now }
+      guard self.subtreesStoredByParent.count < Self.subtreesStoredByParentMax else { return }
     }
-    self.subtreesOfParent[subtree] = now + AnswerLifetime.positive
+    self.subtreesStoredByParent[subtree] = now + AnswerLifetime.positive
   }
 
   /// Returns whether more than half of the initial lifetime is left.

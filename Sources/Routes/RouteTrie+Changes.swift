@@ -129,7 +129,7 @@ extension RouteTrie {
     fresh.entries.reserve(self.entries.count)
     for index in 0..<UInt32(self.entries.endIndex) {
       let entry = self.entries[index]
-      guard entry.node != Self.none, entry.processes == Self.none || !self.sets.isDead(entry.processes),
+      guard entry.node != Self.none, entry.processes == Self.none || !self.sets.hasNoProcesses(entry.processes),
         let scope = self.scope(of: entry.node),
         let new = fresh.store(self.route(entry), for: self.services[entry.service], at: scope)
       else { continue }

@@ -115,7 +115,7 @@ package struct RouteTrie: Sendable {
 
   @inline(__always)
   func isValid(_ entry: RouteEntry, at now: RouteTime) -> Bool {
-    entry.expiry > now && (entry.processes == Self.none || !self.sets.isDead(entry.processes))
+    entry.expiry > now && (entry.processes == Self.none || !self.sets.hasNoProcesses(entry.processes))
   }
 
   func route(_ entry: RouteEntry) -> Route {

@@ -262,7 +262,7 @@ extension SectorStore {
         // A group has no row if all of its blocks are holes. If all data of the version is kept, they were holes then,
         // too.
         if group == nil, pin.isWhole { return .empty }
-        try self.throwGone(key.inode, pin)
+        try self.throwVersionUnavailable(key.inode, pin)
       }
       if !mayWait { return nil }
       let group = try self.live.blockGroup(key)
@@ -273,12 +273,12 @@ extension SectorStore {
       }
       if group == nil, isCurrent {
         if pin.isWhole { return .empty }
-        try self.throwGone(key.inode, pin)
+        try self.throwVersionUnavailable(key.inode, pin)
       }
     }
   }
 
-  private func throwGone(_ inode: UInt64, _ pin: PinnedVersion) throws(StoreError) -> Never {
+  private func throwVersionUnavailable(_ inode: UInt64, _ pin: PinnedVersion) throws(StoreError) -> Never {
     throw .versionGone(inode: inode, version: pin.version, current: try self.live.record(inode)?.version)
   }
 
@@ -293,7 +293,7 @@ extension SectorStore {
       let start = position
       position += 1
       guard let slot = pointers[start].slot else {
-        memoryZero(buffer, start * blockSize, blockSize)
+        fillWithZeros(buffer, start * blockSize, blockSize)
         continue
       }
       let damage = StoreError.damaged(.block(inode: inode, level: level, index: first + UInt64(start)))
@@ -331,7 +331,7 @@ extension SectorStore {
   }
 }
 
-private func memoryZero(_ buffer: UnsafeMutableRawBufferPointer, _ offset: Int, _ count: Int) {
+private func fillWithZeros(_ buffer: UnsafeMutableRawBufferPointer, _ offset: Int, _ count: Int) {
   UnsafeMutableRawBufferPointer(rebasing: buffer[offset..<offset + count])
     .initializeMemory(as: UInt8.self, repeating: 0)
 }

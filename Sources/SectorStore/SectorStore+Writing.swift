@@ -60,7 +60,7 @@ extension SectorStore {
       // Notify the owner first, so that it need not wait for this: the blocks are already durable in the log.
       try writer.copyBlocksFromLog()
       self.backgroundFlusher.wakeIfFlushThresholdReached()
-      if let spare = writer.log.spareToMake() { self.backgroundFlusher.perform { self.make(spare) } }
+      if let spare = writer.log.claimSpareToCreate() { self.backgroundFlusher.perform { self.make(spare) } }
       // Without an owner, the store applies entries as soon as they are durable.
       if owner == nil { self.apply(through: writer.writtenIndex, mayWait: true) }
       for refused in outcome.refused { refused.pending.complete(.failure(refused.error)) }
@@ -133,7 +133,7 @@ extension SectorStore {
     if failure == nil, applied.wasDamaged { Self.requestCheckpoint(self.checkpoints, waits: true) }
     // Write this data to the index soon. A starting member needs it to find a leader, and applies no log entries
     // before.
-    if applied.concernsMembers { Self.requestCheckpoint(self.checkpoints, waits: false) }
+    if applied.changedMembersOrCredentials { Self.requestCheckpoint(self.checkpoints, waits: false) }
     for item in applied.pending { item.pending.complete(item.result) }
     if !applied.entries.isEmpty { owner?.applied(applied.entries) }
     if let failure {

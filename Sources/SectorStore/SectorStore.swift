@@ -320,7 +320,7 @@ package final class SectorStore: Sendable {
     for pending in refused { pending.complete(.failure(.closed)) }
     self.queue.wakeAll()
     self.checkpoints.wakeAll()
-    self.stopScrubs()
+    self.stopScrubThread()
     self.queue.wait { $0.isWriterRunning ? nil : () }
     let failure = self.live.state.withLock { state -> StoreError? in
       let failure = state.failure

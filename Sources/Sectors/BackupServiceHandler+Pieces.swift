@@ -17,7 +17,7 @@ extension BackupServiceHandler {
     request: RPCAsyncSequence<Blocktree_V1_BackupPiecesRequest, any Error>,
     response: RPCWriter<Blocktree_V1_BackupPiecesResponse>, context: ServerContext
   ) async throws {
-    try await self.sendSupervised(context, idleTime: Self.answerTimeout) { watch in
+    try await self.sendWhilePermittedAndActive(context, idleTime: Self.answerTimeout) { watch in
       var exchange = BackupPieceSender(
         requests: request.makeAsyncIterator(), response: response, watch: watch, handler: self)
       guard let first = try await exchange.requests.next(isolation: #isolation), first.wanted.isEmpty else {

@@ -36,12 +36,12 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   package func backup(
     request: Blocktree_V1_BackupRequest, response: RPCWriter<Blocktree_V1_BackupResponse>, context: ServerContext
   ) async throws {
-    try await self.sendSupervised(context, idleTime: Self.idleTimeout) { try await self.send(to: response, $0) }
+    try await self.sendWhilePermittedAndActive(context, idleTime: Self.idleTimeout) { try await self.send(to: response, $0) }
   }
 
   /// Runs `send`. Stops it if the caller may no longer make backups, if it reads nothing for `idleTime`, or if the
   /// server shuts down.
-  func sendSupervised(
+  func sendWhilePermittedAndActive(
     _ context: ServerContext, idleTime: Duration,
     _ send: @escaping @Sendable (StalledClientDetector) async throws -> Void
   ) async throws {

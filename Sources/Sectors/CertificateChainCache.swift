@@ -11,7 +11,7 @@ final class CertificateChainCache: Sendable {
     var chains: [Digest32: CertificateChain] = [:]
     var keys: [Digest32: VerifyingKey] = [:]
     /// Chains stored by a commit since this process started.
-    var stored: Set<Digest32> = []
+    var committedDigests: Set<Digest32> = []
   }
 
   private static let countMax = 4_096
@@ -59,14 +59,14 @@ final class CertificateChainCache: Sendable {
   }
 
   /// Whether a commit since the start is known to have stored this chain. Storing it again would change nothing.
-  func isStored(_ digest: Digest32) -> Bool { self.state.withLock { $0.stored.contains(digest) } }
+  func isStored(_ digest: Digest32) -> Bool { self.state.withLock { $0.committedDigests.contains(digest) } }
 
   /// Call this when a commit with these chains is durable.
   func noteStored(_ digests: [Digest32]) {
     if digests.isEmpty { return }
     self.state.withLock { state in
-      if state.stored.count >= Self.committedDigestCountMax { state.stored.removeAll() }
-      state.stored.formUnion(digests)
+      if state.committedDigests.count >= Self.committedDigestCountMax { state.committedDigests.removeAll() }
+      state.committedDigests.formUnion(digests)
     }
   }
 }

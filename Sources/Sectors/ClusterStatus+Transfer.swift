@@ -91,7 +91,7 @@ extension SectorCluster {
     var target: MemberID?
     if let path {
       guard let member = self.member(at: path) else { throw LeadershipTransferError.unknownMember(path) }
-      if member == self.replica.member, let present = self.presentLeader { return present }
+      if member == self.replica.member, let present = self.currentLeaderAndTerm { return present }
       target = member
     }
     // The replica allows one transfer at a time, but would answer `impossible` here too, so check first.
@@ -99,7 +99,7 @@ extension SectorCluster {
     try await self.handOverLeadership(to: target)
     // Wait for the new leader's first heartbeat, which tells who leads.
     await self.replica.waitForLeader(Self.newLeaderTimeout)
-    guard let present = self.presentLeader, present.leader.id != self.replica.member else {
+    guard let present = self.currentLeaderAndTerm, present.leader.id != self.replica.member else {
       throw LeadershipTransferError.failed(.leadershipLost)
     }
     return present
@@ -122,7 +122,7 @@ extension SectorCluster {
   /// How long to wait for the new leader. Enough for the election, and for a second one if the first fails.
   private static let newLeaderTimeout = Duration.seconds(1)
 
-  private var presentLeader: (leader: ClusterStatus.Member, term: UInt64)? {
+  private var currentLeaderAndTerm: (leader: ClusterStatus.Member, term: UInt64)? {
     let status = self.clusterStatus()
     return status.leader.map { ($0, status.replica.leadership.term.rawValue) }
   }

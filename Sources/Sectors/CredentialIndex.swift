@@ -45,7 +45,7 @@ package final class CredentialIndex: Sendable {
     /// Copies of the credential files directly in a delegated home. The parent cluster stores these files and decides
     /// about them, so the copies take precedence at their paths.
     var copies: [TreePath: Entry] = [:]
-    var pathByCopy: [String: TreePath] = [:]
+    var pathByCopyKey: [String: TreePath] = [:]
     /// The paths of processes that host a service, by directory.
     var processes: [TreePath: Set<TreePath>] = [:]
     /// The number of processes with the service `sector`, by directory.
@@ -54,8 +54,8 @@ package final class CredentialIndex: Sendable {
     var isLoading = true
     /// The log index of the last change or removal of each file. Without it, an older record from the store could
     /// restore a removed file. Needed only during loading: otherwise it would grow with each removed inode.
-    var notedAt: [FileID: LogIndex] = [:]
-    var copyNotedAt: [String: LogIndex] = [:]
+    var lastChangeIndexByFile: [FileID: LogIndex] = [:]
+    var lastChangeIndexByCopyKey: [String: LogIndex] = [:]
     var damaged: [FileID] = []
     /// Whether only copies are valid, because the parent cluster has taken the directory back.
     var isRetired = false
@@ -135,7 +135,7 @@ package final class CredentialIndex: Sendable {
   func finishLoading() {
     self.state.withLock { state in
       state.isLoading = false
-      state.notedAt = [:]
+      state.lastChangeIndexByFile = [:]
     }
   }
 
@@ -182,7 +182,7 @@ package final class CredentialIndex: Sendable {
   }
 
   /// The highest serial that is refused for a new credential at a path; nil if any serial is accepted.
-  package func refusedSerial(at path: TreePath) -> UInt64? { self.state.withLock { $0.former.refusedSerial(at: path) } }
+  package func highestRefusedSerial(at path: TreePath) -> UInt64? { self.state.withLock { $0.former.highestRefusedSerial(at: path) } }
 
   func note(_ former: FormerCredential) {
     self.state.withLock { state in
@@ -221,7 +221,7 @@ package final class CredentialIndex: Sendable {
       if [state.byPath[former.path], state.copies[former.path]].contains(where: { former.isCredential(of: $0) }) {
         return true
       }
-      let refused = state.former.refusedSerial(at: former.path)
+      let refused = state.former.highestRefusedSerial(at: former.path)
       return former.expiresAtSeconds >= time && refused.map { $0 < former.serial } ?? true
     }
   }
@@ -257,14 +257,14 @@ package final class CredentialIndex: Sendable {
   ///   - index: the log index of the change.
   func noteCopy(_ credential: CredentialFile?, of file: FileID?, key: String, at index: LogIndex) {
     self.state.withLock { state in
-      if let noted = state.copyNotedAt[key], noted > index { return }
-      state.copyNotedAt[key] = index
-      if let former = state.pathByCopy.removeValue(forKey: key) {
+      if let noted = state.lastChangeIndexByCopyKey[key], noted > index { return }
+      state.lastChangeIndexByCopyKey[key] = index
+      if let former = state.pathByCopyKey.removeValue(forKey: key) {
         state.changeAndReindex(former) { $0.copies[former] = nil }
       }
       guard let credential, let file else { return }
       let entry = Entry(fileID: file, directory: self.home, credential: credential)
-      state.pathByCopy[key] = entry.path
+      state.pathByCopyKey[key] = entry.path
       state.changeAndReindex(entry.path) { $0.copies[entry.path] = entry }
     }
   }
@@ -284,8 +284,8 @@ package final class CredentialIndex: Sendable {
   private func put(_ entry: Entry?, of file: FileID, at index: LogIndex) {
     self.state.withLock { state in
       if state.isLoading {
-        if let noted = state.notedAt[file], noted > index { return }
-        state.notedAt[file] = index
+        if let noted = state.lastChangeIndexByFile[file], noted > index { return }
+        state.lastChangeIndexByFile[file] = index
       }
       state.damaged.removeAll { $0 == file }
       if let former = state.pathByFile.removeValue(forKey: file), state.byPath[former]?.fileID == file {

@@ -182,7 +182,7 @@ package struct FormerCredentials: Hashable, Sendable {
   }
 
   /// The highest serial that is refused for a new credential at a path; nil if any serial is accepted.
-  package func refusedSerial(at path: TreePath) -> UInt64? {
+  package func highestRefusedSerial(at path: TreePath) -> UInt64? {
     var refused = self.credentials[path]?.serial
     if self.minimumNewSerialByDirectory.isEmpty { return refused }
     var directory = path.parent

@@ -28,20 +28,20 @@ package final class RemotePrincipals: Sendable {
 
   private struct ConfirmedPrincipal {
     let remotePrincipal: RemotePrincipal
-    let end: ContinuousClock.Instant
+    let expiresAt: ContinuousClock.Instant
   }
 
   private struct State {
     var remotePrincipals: [TreePath: ConfirmedPrincipal] = [:]
     /// The number of remote principals below each top-level directory.
-    var counts: [TreePath: Int] = [:]
+    var countsByTopDirectory: [TreePath: Int] = [:]
 
     mutating func set(_ path: TreePath, _ confirmed: ConfirmedPrincipal?) {
       let old = self.remotePrincipals[path]
       self.remotePrincipals[path] = confirmed
       guard (old == nil) != (confirmed == nil), let part = path.prefix(depth: 1), part != path else { return }
-      let count = self.counts[part, default: 0] + (confirmed == nil ? -1 : 1)
-      self.counts[part] = count > 0 ? count : nil
+      let count = self.countsByTopDirectory[part, default: 0] + (confirmed == nil ? -1 : 1)
+      self.countsByTopDirectory[part] = count > 0 ? count : nil
     }
   }
 
@@ -59,7 +59,7 @@ package final class RemotePrincipals: Sendable {
     let now = self.now()
     self.state.withLock { state in
       if state.remotePrincipals[remotePrincipal.path] == nil { Self.makeRoom(for: remotePrincipal.path, now, &state) }
-      state.set(remotePrincipal.path, ConfirmedPrincipal(remotePrincipal: remotePrincipal, end: now + lifetime))
+      state.set(remotePrincipal.path, ConfirmedPrincipal(remotePrincipal: remotePrincipal, expiresAt: now + lifetime))
     }
   }
 
@@ -68,16 +68,16 @@ package final class RemotePrincipals: Sendable {
 
   private static func makeRoom(for path: TreePath, _ now: ContinuousClock.Instant, _ state: inout State) {
     let part = path.prefix(depth: 1)
-    func isTopDirectoryFull() -> Bool { part.map { state.counts[$0, default: 0] >= Self.countMax / 2 } ?? false }
+    func isTopDirectoryFull() -> Bool { part.map { state.countsByTopDirectory[$0, default: 0] >= Self.countMax / 2 } ?? false }
     guard isTopDirectoryFull() || state.remotePrincipals.count >= Self.countMax else { return }
-    for (path, known) in state.remotePrincipals where known.end <= now { state.set(path, nil) }
+    for (path, known) in state.remotePrincipals where known.expiresAt <= now { state.set(path, nil) }
     guard isTopDirectoryFull() || state.remotePrincipals.count >= Self.countMax else { return }
     // If one top-level directory uses half of the limit, drop one of its remote principals. Otherwise the whole limit
     // is reached, so drop one from the directory that has most. The root counts as one of these directories, with the
     // remote principals directly in it.
     let largest = isTopDirectoryFull() ? part : self.largestTopDirectoryOrRoot(state)
     let candidates = state.remotePrincipals.filter { (path, _) in self.enclosingTopDirectory(of: path) == largest }
-    if let first = candidates.min(by: { $0.value.end < $1.value.end })?.key { state.set(first, nil) }
+    if let first = candidates.min(by: { $0.value.expiresAt < $1.value.expiresAt })?.key { state.set(first, nil) }
   }
 
   /// The top-level directory above a path; nil for paths directly in the root.
@@ -86,14 +86,14 @@ package final class RemotePrincipals: Sendable {
   }
 
   private static func largestTopDirectoryOrRoot(_ state: State) -> TreePath? {
-    let inRoot = state.remotePrincipals.count - state.counts.values.reduce(0, +)
-    let largest = state.counts.max { ($0.value, $1.key) < ($1.value, $0.key) }
+    let inRoot = state.remotePrincipals.count - state.countsByTopDirectory.values.reduce(0, +)
+    let largest = state.countsByTopDirectory.max { ($0.value, $1.key) < ($1.value, $0.key) }
     return largest.flatMap { $0.value > inRoot ? $0.key : nil }
   }
 
   /// The remote principal confirmed at a path now.
   package func remotePrincipal(at path: TreePath) -> RemotePrincipal? {
-    guard let known = self.state.withLock({ $0.remotePrincipals[path] }), known.end > self.now() else { return nil }
+    guard let known = self.state.withLock({ $0.remotePrincipals[path] }), known.expiresAt > self.now() else { return nil }
     return known.remotePrincipal
   }
 

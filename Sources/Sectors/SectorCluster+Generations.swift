@@ -78,8 +78,8 @@ extension SectorCluster {
     let stored: UInt64?
     let count: UInt64
     do throws(StoreError) {
-      stored = try Self.storedNumber(self.store, Self.generationClaimFact(key))
-      let known = try Self.storedNumber(self.store, Self.generationCountFact(process)) ?? 0
+      stored = try Self.storedNumber(self.store, Self.generationClaimFactKey(key))
+      let known = try Self.storedNumber(self.store, Self.generationCountFactKey(process)) ?? 0
       count = state.generations.generationCounts[process] ?? known
     } catch {
       throw self.error(error)
@@ -91,9 +91,9 @@ extension SectorCluster {
     let generation = state.generations.nextGeneration
     var change = Change()
     change.facts = [
-      Self.fact(Self.nextGenerationFact, generation + 1), Self.fact(Self.generationClaimFact(key), generation),
-      Self.fact(Self.generationCountFact(process), count + 1),
-      .init(key: Self.generationClaimantFact(Generation(generation)), value: process.bytes),
+      Self.fact(Self.nextGenerationFactKey, generation + 1), Self.fact(Self.generationClaimFactKey(key), generation),
+      Self.fact(Self.generationCountFactKey(process), count + 1),
+      .init(key: Self.generationClaimantFactKey(Generation(generation)), value: process.bytes),
     ]
     let pending: PendingChange
     do throws(StoreError) { pending = try self.replica.propose(change, term: term) } catch { throw self.error(error) }
@@ -109,7 +109,7 @@ extension SectorCluster {
   func requireAllocated(_ generation: Generation, for process: TreePath) throws(SectorError) {
     guard self.generation == .root else { return }
     let claimant: [UInt8]?
-    do throws(StoreError) { claimant = try self.store.fact(Self.generationClaimantFact(generation)) } catch {
+    do throws(StoreError) { claimant = try self.store.fact(Self.generationClaimantFactKey(generation)) } catch {
       throw self.error(error)
     }
     guard claimant == process.bytes else { throw .generationUnknown(generation) }
@@ -125,21 +125,21 @@ extension SectorCluster {
   }
 
   static func nextGeneration(_ store: SectorStore) throws(StoreError) -> UInt64 {
-    max(try self.storedNumber(store, self.nextGenerationFact) ?? 0, Generation.root.rawValue + 1)
+    max(try self.storedNumber(store, self.nextGenerationFactKey) ?? 0, Generation.root.rawValue + 1)
   }
 
-  private static let nextGenerationFact = "superblock.next-generation"
+  private static let nextGenerationFactKey = "superblock.next-generation"
 
   /// The key of the fact that stores the generation allocated for a claim.
-  private static func generationClaimFact(_ claimDigest: Digest32) -> String { "generation-claim.\(claimDigest)" }
+  private static func generationClaimFactKey(_ claimDigest: Digest32) -> String { "generation-claim.\(claimDigest)" }
 
   /// The key of the fact that stores how many generations a process has.
-  private static func generationCountFact(_ process: TreePath) -> String {
+  private static func generationCountFactKey(_ process: TreePath) -> String {
     "generation-claims.\(Digest32(sha256: process.bytes))"
   }
 
   /// The key of the fact that stores which process a generation was allocated for.
-  private static func generationClaimantFact(_ generation: Generation) -> String { "generation.\(generation)" }
+  private static func generationClaimantFactKey(_ generation: Generation) -> String { "generation.\(generation)" }
 
   private static func generationClaimDigest(_ claim: [UInt8], _ process: TreePath) -> Digest32 {
     // The claim has a fixed length, so different pairs give different bytes.

@@ -48,7 +48,7 @@ extension SectorCluster {
   /// Includes commits in flight.
   ///
   /// - Returns: the version of its credential file, which this decision depends on.
-  func requireHostsSectors(
+  func requireSectorHost(
     _ path: TreePath, in directory: FileID, _ view: ValidationContext
   ) async throws(SectorError) -> (file: FileID, version: Version) {
     guard let file = self.credentials.entry(path)?.fileID, file.generation == self.generation,

@@ -148,28 +148,28 @@ extension SectorCluster {
       state.retired.formUnion(accepted.retired)
       if accepted.inodeCountChange != 0 {
         let count = UInt64(clamping: Int64(clamping: state.inodeCount) + Int64(accepted.inodeCountChange))
-        change.facts.append(Self.fact(Self.inodeCountFact, count))
+        change.facts.append(Self.fact(Self.inodeCountFactKey, count))
       }
       let pending: PendingChange
       do throws(StoreError) { pending = try self.replica.propose(change, term: accepted.term) } catch {
-        if error == .invalidChange(.entryTooLong) { return .failure(self.recordsTooLarge(commit)) }
+        if error == .invalidChange(.entryTooLong) { return .failure(self.recordsTooLargeError(commit)) }
         return .failure(self.error(error))
       }
-      state.lastCommit += 1
+      state.lastCommitNumber += 1
       state.inodeCount = UInt64(clamping: Int64(clamping: state.inodeCount) + Int64(accepted.inodeCountChange))
       for (file, path) in accepted.credentialPaths { state.credentialPaths[path] = file }
       for operation in commit.operations { state.operations[operation.id] = pending }
       for (record, digest) in zip(commit.records, digests) {
         let nodes = commit.blocks[record.fileID]?.nodes ?? [:]
         state.inFlight.add(
-          .init(commit: state.lastCommit, record: record, nodes: nodes, digest: digest, pending: pending),
+          .init(commit: state.lastCommitNumber, record: record, nodes: nodes, digest: digest, pending: pending),
           to: record.fileID.inode)
       }
       for file in commit.removals {
         state.inFlight.add(
-          .init(commit: state.lastCommit, record: nil, nodes: [:], digest: nil, pending: pending), to: file.inode)
+          .init(commit: state.lastCommitNumber, record: nil, nodes: [:], digest: nil, pending: pending), to: file.inode)
       }
-      return .success((state.lastCommit, pending))
+      return .success((state.lastCommitNumber, pending))
     }
     guard let (number, pending) = try result.get() else {
       for operation in commit.operations {
@@ -212,7 +212,7 @@ extension SectorCluster {
 
   /// The error for a commit whose records together are too large for one log entry, although each is within its own
   /// limit.
-  private func recordsTooLarge(_ commit: Commit) -> SectorError {
+  private func recordsTooLargeError(_ commit: Commit) -> SectorError {
     let found = commit.records.reduce(0) { $0 + ((try? $1.serialized().count) ?? 0) }
     return .tooLarge("record bytes", limit: self.store.configuration.logSegmentBytes / 4, found: found)
   }

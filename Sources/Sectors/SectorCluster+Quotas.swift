@@ -218,7 +218,7 @@ extension SectorCluster {
     while !Task.isCancelled {
       do throws(SectorError) {
         if self.mustCountForQuotas {
-          try await self.countNextInodes()
+          try await self.countNextInodesForQuotas()
           // Let other changes pass between two steps.
           try? await Task.sleep(for: Self.countingPause)
           continue
@@ -235,12 +235,12 @@ extension SectorCluster {
   private var mustCountForQuotas: Bool { self.isLeading && self.store.hasUncountedQuotas }
 
   /// Counts the next existing inodes for limits that have not counted all of them yet.
-  package func countNextInodes() async throws(SectorError) {
+  package func countNextInodesForQuotas() async throws(SectorError) {
     let term = try await self.requireLeadingTerm()
     let quotas: [Quota]
     do throws(StoreError) { quotas = try self.store.quotas() } catch { throw self.error(error) }
     guard let first = quotas.filter({ !$0.isCounted }).map(\.countedThrough).min() else { return }
-    let last = first + QuotaCommand.inodesPerCountMax
+    let last = first + QuotaCommand.inodesPerCountCommandMax
     // Hold the lock, so that no inode with a higher number can enter the log before this entry.
     let pending = self.state.withLock { state -> Result<PendingChange, StoreError> in
       var change = Change()

@@ -36,27 +36,27 @@ extension SectorCluster {
     }
     guard status.membership.voters.contains(known) else { return }
     let index = try await self.set(
-      Change.Fact(key: Self.storeReleaseGrantFact, value: StoreReleaseGrant(known, at: time).bytes))
+      Change.Fact(key: Self.storeReleaseGrantFactKey, value: StoreReleaseGrant(known, at: time).bytes))
     let others = Set(status.membership.voters).subtracting([known])
     let end = ContinuousClock.now + Self.otherVotersCatchUpTimeout
     while !others.isSubset(of: self.replica.holders(of: index)) {
       guard ContinuousClock.now < end, self.replica.leader == self.replica.member, !Task.isCancelled else {
         // The release has failed, so it must not delay the next one.
-        _ = try? await self.set(Change.Fact(key: Self.storeReleaseGrantFact, value: []))
+        _ = try? await self.set(Change.Fact(key: Self.storeReleaseGrantFactKey, value: []))
         throw StoreReleaseError.refused(.lagging)
       }
       try? await Task.sleep(for: .milliseconds(20))
     }
     // If another member is being removed, this one may be needed for a majority.
     guard self.replica.status.membershipIndex == status.membershipIndex else {
-      _ = try? await self.set(Change.Fact(key: Self.storeReleaseGrantFact, value: []))
+      _ = try? await self.set(Change.Fact(key: Self.storeReleaseGrantFactKey, value: []))
       throw StoreReleaseError.refused(.changing)
     }
   }
 
   /// A member that may have no store any more, because it was recently allowed to give it up; nil if there is none.
   /// Do not make the cluster depend on its vote.
-  package var releasedMember: MemberID? {
+  package var memberPermittedToDropStore: MemberID? {
     guard let last = self.lastStoreReleaseGrant,
       abs(self.now() / 1_000_000_000 - last.time) < DamagedStoreReleaseRule.nextReleaseDelayMax
     else { return nil }
@@ -66,10 +66,10 @@ extension SectorCluster {
   /// The latest permission for any member to give up its store, according to the entries that this member has applied;
   /// nil if there was none, or if the latest attempt has failed.
   package var lastStoreReleaseGrant: StoreReleaseGrant? {
-    (try? self.store.fact(Self.storeReleaseGrantFact)).flatMap { $0 }.flatMap { StoreReleaseGrant(bytes: $0) }
+    (try? self.store.fact(Self.storeReleaseGrantFactKey)).flatMap { $0 }.flatMap { StoreReleaseGrant(bytes: $0) }
   }
 
-  private static let storeReleaseGrantFact = "released-member"
+  private static let storeReleaseGrantFactKey = "released-member"
   /// When a member gives up its store, the other voters may lack a few entries. This is how long the leader waits until
   /// they have them.
   private static let otherVotersCatchUpTimeout = Duration.seconds(3)

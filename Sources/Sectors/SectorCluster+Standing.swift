@@ -78,7 +78,7 @@ extension SectorCluster {
     // name there.
     let isUnfinished = links.parents.isEmpty && links.pending?.directory.generation == self.generation
     if !isUnfinished {
-      guard links.version == Version(1), try await self.isUser(record.links.signerChainDigest, at: committer.path)
+      guard links.version == Version(1), try await self.isSignerAPerson(record.links.signerChainDigest, at: committer.path)
       else {
         return false
       }
@@ -89,7 +89,7 @@ extension SectorCluster {
 
   /// Whether the signer was a person. A process may have been a filesystem service at that time, and have given the
   /// inode a name.
-  private func isUser(_ signer: Digest32, at path: TreePath) async throws(SectorError) -> Bool {
+  private func isSignerAPerson(_ signer: Digest32, at path: TreePath) async throws(SectorError) -> Bool {
     guard let chain = try await self.chain(signer), let credential = try? self.verifier.verifyAsOfIssue(chain) else {
       return false
     }

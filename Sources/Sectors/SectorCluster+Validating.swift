@@ -269,13 +269,13 @@ extension SectorCluster {
     _ accepted: inout AcceptedCommit
   ) async throws(SectorError) {
     // Do this first: any other refusal would tell a principal that no inode has this number.
-    if old.record == nil { try self.checkNumber(ofNew: record.fileID, by: committer, policy, view) }
+    if old.record == nil { try self.requireAllocatedInodeNumber(ofNew: record.fileID, by: committer, policy, view) }
     let changed = try policy.validatedChanges(from: old.record, to: record)
     try policy.authorize(changed, from: old.record, to: record)
     if let generation = CommitPolicy.delegatedGeneration(from: old.record, to: record) {
       try self.requireAllocated(generation, for: committer.path)
       try self.requireNotRetired(generation)
-      let ground = try await self.requireHostsSectors(committer.path, in: record.fileID, view)
+      let ground = try await self.requireSectorHost(committer.path, in: record.fileID, view)
       accepted.requiredVersions[ground.file] = ground.version
     }
     if let generation = CommitPolicy.retiredGeneration(from: old.record, to: record) {
@@ -304,7 +304,7 @@ extension SectorCluster {
   }
 
   /// Throws unless a new inode's number was allocated and, for a principal that acts for itself, reserved for it.
-  private func checkNumber(
+  private func requireAllocatedInodeNumber(
     ofNew file: FileID, by committer: Committer, _ policy: CommitPolicy, _ view: ValidationContext
   ) throws(SectorError) {
     guard file.inode.rawValue < self.state.withLock({ $0.nextInode }) else {

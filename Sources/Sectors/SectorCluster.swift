@@ -42,7 +42,7 @@ package final class SectorCluster: Sendable {
     /// The number of inodes, including commits in flight.
     var inodeCount: UInt64
     /// The number of the last commit, in the order of the log.
-    var lastCommit: UInt64 = 0
+    var lastCommitNumber: UInt64 = 0
     /// Operations of commits in flight.
     var operations: [OperationID: PendingChange] = [:]
     /// Paths of credential files in flight.
@@ -118,8 +118,8 @@ package final class SectorCluster: Sendable {
   /// records.
   private static let recordCacheByteCountMax = 24 << 20
 
-  static let nextInodeFact = "superblock.next-inode"
-  static let inodeCountFact = "inodes"
+  static let nextInodeFactKey = "superblock.next-inode"
+  static let inodeCountFactKey = "inodes"
 
   /// Opens the cluster on an open store. An empty store becomes the first member of a new cluster, and leads it on
   /// return.
@@ -282,8 +282,8 @@ package final class SectorCluster: Sendable {
   static func inodeCounts(_ store: SectorStore) throws(StoreError) -> (nextInode: UInt64, inodes: UInt64) {
     // Lower numbers belong to the superblock and the root directory.
     (
-      try self.storedNumber(store, self.nextInodeFact) ?? InodeNumber.domainRoot.rawValue + 1,
-      try self.storedNumber(store, self.inodeCountFact) ?? 0
+      try self.storedNumber(store, self.nextInodeFactKey) ?? InodeNumber.domainRoot.rawValue + 1,
+      try self.storedNumber(store, self.inodeCountFactKey) ?? 0
     )
   }
 
@@ -469,7 +469,7 @@ package final class SectorCluster: Sendable {
     let (first, pending) = self.state.withLock { state in
       let first = state.nextInode
       var change = Change()
-      change.facts = [Self.fact(Self.nextInodeFact, first + UInt64(count))]
+      change.facts = [Self.fact(Self.nextInodeFactKey, first + UInt64(count))]
       // Check the term: in a later one, another leader may have allocated the same numbers.
       let pending = Result { () throws(StoreError) in
         guard state.term == term else { throw .leadershipLost }

@@ -151,7 +151,7 @@ struct SectorReader: Sendable {
   // MARK: Sectors
 
   /// Consecutive blocks sent in one message.
-  struct MessagePiece: Sendable {
+  struct ResponseBlockRange: Sendable {
     let level: Int
     let indexes: Range<UInt64>
   }
@@ -161,9 +161,9 @@ struct SectorReader: Sendable {
     fileprivate let cluster: SectorCluster
     fileprivate let file: FileID
     fileprivate let pin: Pin
-    let pieces: [MessagePiece]
+    let pieces: [ResponseBlockRange]
 
-    func read(_ piece: MessagePiece) async throws(SectorError) -> Blocktree_V1_ReadSectorsResponse {
+    func read(_ piece: ResponseBlockRange) async throws(SectorError) -> Blocktree_V1_ReadSectorsResponse {
       var response = Blocktree_V1_ReadSectorsResponse()
       try await self.readPiece(piece, into: &response)
       return response
@@ -177,7 +177,7 @@ struct SectorReader: Sendable {
     }
 
     private func readPiece(
-      _ piece: MessagePiece, into response: inout Blocktree_V1_ReadSectorsResponse
+      _ piece: ResponseBlockRange, into response: inout Blocktree_V1_ReadSectorsResponse
     ) async throws(SectorError) {
       let range = try await self.cluster.read(
         self.file, level: piece.level, indexes: piece.indexes, version: Version(self.pin.version))
@@ -218,7 +218,7 @@ struct SectorReader: Sendable {
   }
 
   /// Divides the runs into pieces, one for each message.
-  private func planPieces(of request: Blocktree_V1_ReadSectorsRequest) throws(SectorError) -> [MessagePiece] {
+  private func planPieces(of request: Blocktree_V1_ReadSectorsRequest) throws(SectorError) -> [ResponseBlockRange] {
     guard !request.runs.isEmpty else { throw .invalid(field: "runs") }
     guard request.runs.count <= SectorLimits.readRunsMax else {
       throw .tooLarge("runs", limit: SectorLimits.readRunsMax, found: request.runs.count)
@@ -227,7 +227,7 @@ struct SectorReader: Sendable {
     guard total <= SectorLimits.readSectorsMax else {
       throw .tooLarge("runs", limit: SectorLimits.readSectorsMax, found: total)
     }
-    var pieces: [MessagePiece] = []
+    var pieces: [ResponseBlockRange] = []
     for run in request.runs {
       let indexMax = TreeShape.fileByteCountMax / UInt64(self.cluster.sectorSize)
       guard run.count > 0, run.level <= UInt32(TreeShape.levelsMax), run.start <= indexMax else {
@@ -240,7 +240,7 @@ struct SectorReader: Sendable {
       var start = run.start
       while start < end {
         let next = min(start + step, end)
-        pieces.append(MessagePiece(level: Int(run.level), indexes: start..<next))
+        pieces.append(ResponseBlockRange(level: Int(run.level), indexes: start..<next))
         start = next
       }
     }

@@ -121,7 +121,7 @@ struct SectorSession: SessionService {
       let commits = operations.indices.filter { if case .commit = operations[$0].operation { true } else { false } }
       if !commits.isEmpty {
         tasks.addTask {
-          await RecordedSpan.runShared(for: commits.compactMap { spans[$0] }) {
+          await RecordedSpan.runInSharedSpan(for: commits.compactMap { spans[$0] }) {
             await self.commit(operations, commits, answers)
           }
         }
@@ -129,7 +129,7 @@ struct SectorSession: SessionService {
       for (index, operation) in operations.enumerated() {
         if case .commit = operation.operation { continue }
         tasks.addTask {
-          await RecordedSpan.runShared(for: spans[index].map { [$0] } ?? []) {
+          await RecordedSpan.runInSharedSpan(for: spans[index].map { [$0] } ?? []) {
             answers.send(.result(await self.result(of: operation)), for: index)
           }
         }

@@ -10,7 +10,7 @@ internal import Synchronization
 /// twice returns the same series, which is shown until it was destroyed as many times.
 ///
 /// ``Limits`` bounds the memory. A request beyond the limits, for a name of another kind, or with an invalid label gets
-/// a handler that works but is never shown. ``droppedName`` counts these requests.
+/// a handler that works but is never shown. ``droppedSeriesCounterName`` counts these requests.
 package final class MetricsRegistry: Sendable {
   package struct Limits: Hashable, Sendable {
     /// Number of names.
@@ -40,7 +40,7 @@ package final class MetricsRegistry: Sendable {
   }
 
   /// The name of the registry's own counter. It counts requests for a series that were beyond the limits or malformed.
-  package static let droppedName = "telemetry_dropped_series_total"
+  package static let droppedSeriesCounterName = "telemetry_dropped_series_total"
 
   private struct RegisteredSeries {
     let series: any Series
@@ -80,7 +80,7 @@ package final class MetricsRegistry: Sendable {
     }
     result.append(
       MetricFamily(
-        Self.droppedName, .counter, help: "Requests for a series that is not kept: too many, or malformed.",
+        Self.droppedSeriesCounterName, .counter, help: "Requests for a series that is not kept: too many, or malformed.",
         .integer(droppedCount)))
     return result.sorted { $0.name < $1.name }
   }
@@ -98,7 +98,7 @@ package final class MetricsRegistry: Sendable {
     _ text: String, _ dimensions: [(String, String)], _ kind: MetricFamily.Kind, _ make: (HelpAndBuckets?) -> S
   ) -> S {
     guard let name = MetricName.sanitizedMetricName(text), let labels = self.labels(dimensions),
-      name != Self.droppedName
+      name != Self.droppedSeriesCounterName
     else {
       self.state.withLock { $0.droppedCount &+= 1 }
       return make(nil)

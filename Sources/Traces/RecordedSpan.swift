@@ -47,7 +47,7 @@ package final class RecordedSpan: Span {
   /// The span of the current task; nil if its request is not sampled. In a process that
   /// records no traces, this only reads one number.
   package static var current: RecordedSpan? {
-    guard TraceRecorder.anyExists, case .here(let span)? = InstrumentationContext.current?[CurrentSpan.self],
+    guard TraceRecorder.hasLiveRecorder, case .here(let span)? = InstrumentationContext.current?[CurrentSpan.self],
       span.isRecording
     else { return nil }
     return span
@@ -68,7 +68,7 @@ package final class RecordedSpan: Span {
 
   /// Runs `body` once for several requests. Its spans become children of the first request's span. The other requests
   /// get a span that links to the first one.
-  package static func runShared<Value>(for spans: [RecordedSpan], _ body: () async -> Value) async -> Value {
+  package static func runInSharedSpan<Value>(for spans: [RecordedSpan], _ body: () async -> Value) async -> Value {
     guard let first = spans.first else { return await body() }
     let others = spans.dropFirst().map { span in
       let child = span.beginChild("done with others")

@@ -29,7 +29,7 @@ package final class TraceRecorder: Tracer {
 
   private static let liveRecorderCount = Atomic(0)
   /// Whether this program has a recorder.
-  static var anyExists: Bool { self.liveRecorderCount.load(ordering: .relaxed) > 0 }
+  static var hasLiveRecorder: Bool { self.liveRecorderCount.load(ordering: .relaxed) > 0 }
 
   let showsPaths: Bool
   /// The number of requests to sample out of 2^64.

@@ -161,7 +161,7 @@ extension TransportLimits {
 
   /// Limits that close a connection after this time without received data, without sending a ping first; nil for the
   /// usual rules.
-  func closing(after silenceOverride: Duration?) -> TransportLimits {
+  func withSilenceTimeout(after silenceOverride: Duration?) -> TransportLimits {
     guard let silenceOverride else { return self }
     var limits = self
     limits.keepaliveInterval = silenceOverride

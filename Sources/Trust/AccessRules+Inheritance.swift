@@ -38,7 +38,7 @@ extension AccessRules {
       guard self.entries.isEmpty, !hasOwnGroup, !self.mode.deniesReading(permittedBy: former.mode) else { return self }
       // The program meant this mode for the user's own group. Use the former file's group only if that does not let
       // more principals read the file. The group `/` contains everyone, so the mode must not add any permission for it.
-      let added = self.mode.onlyForGroup.subtracting(former.mode.group)
+      let added = self.mode.groupOnlyPermissions.subtracting(former.mode.group)
       if former.group.isRoot ? added.isEmpty : !added.contains(.read) {
         rules.group = former.group
         // Members who could only read the former file must not write the new one.
@@ -61,16 +61,16 @@ extension AccessRules {
   package func settingMode(_ mode: Mode) -> AccessRules {
     var rules = self
     rules.mode = mode
-    if self.group.isRoot, !mode.onlyForGroup.isSubset(of: self.mode.onlyForGroup) { rules.group = self.owner }
+    if self.group.isRoot, !mode.groupOnlyPermissions.isSubset(of: self.mode.groupOnlyPermissions) { rules.group = self.owner }
     return rules
   }
 
   /// The permissions that every caller has.
-  package var forAll: Permission {
+  package var permissionsOfEveryCaller: Permission {
     self.entries.reduce(self.mode.group.intersection(self.mode.others)) { $0.intersection($1.permission) }
   }
 
-  private var isReadByAll: Bool { self.forAll.contains(.read) }
+  private var isReadByAll: Bool { self.permissionsOfEveryCaller.contains(.read) }
 }
 
 extension Mode {

@@ -8,7 +8,7 @@ package import FoundationEssentials
 extension CertificateAuthority {
   /// The validity of a certificate issued now: for `lifetime` or the usual time, but never beyond the authority's own.
   package func validity(from now: Date, lifetime: Duration? = nil) -> Validity {
-    let validity = Validity(from: now, lifetime: lifetime ?? Validity.usualLifetime)
+    let validity = Validity(from: now, lifetime: lifetime ?? Validity.defaultLifetime)
     guard let own = self.chainValidity, own.notAfter < validity.notAfter else { return validity }
     return Validity(notBefore: validity.notBefore, notAfter: own.notAfter)
   }

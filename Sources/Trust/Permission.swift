@@ -55,7 +55,7 @@ package struct Mode: RawRepresentable, Hashable, Sendable, CustomStringConvertib
   package var withoutGroupWrite: Mode { Mode(truncating: UInt32(self.rawValue & ~0o020)) }
 
   /// The permissions that the group has and others do not.
-  package var onlyForGroup: Permission { self.group.subtracting(self.others) }
+  package var groupOnlyPermissions: Permission { self.group.subtracting(self.others) }
 
   /// Four octal digits: `0644`.
   package var description: String {

@@ -26,7 +26,7 @@ package final class SharedLimit: Sendable {
   }
 
   private let share: FairShare
-  private let principalMax: Int
+  private let perPrincipalLimit: Int
   private let state = Mutex(State())
 
   /// - Parameters:
@@ -34,7 +34,7 @@ package final class SharedLimit: Sendable {
   ///   - ownMax: the most that one principal gets, even if more is free.
   package init(_ limit: Int, ownMax: Int = .max) {
     self.share = FairShare(limit: limit)
-    self.principalMax = ownMax
+    self.perPrincipalLimit = ownMax
   }
 
   package var totalLimit: Int { self.share.limit }
@@ -50,7 +50,7 @@ package final class SharedLimit: Sendable {
     guard count > 0, count <= self.share.limit else { return nil }
     let isAllowed = self.state.withLock { state in
       let own = state.usageByPrincipal[principal, default: 0]
-      guard mayUseReserve || own <= self.principalMax - count,
+      guard mayUseReserve || own <= self.perPrincipalLimit - count,
         self.share.allows(own: own + count - 1, used: state.used + count - 1, mayUseReserve: mayUseReserve)
       else { return false }
       state.usageByPrincipal[principal] = own + count

@@ -8,7 +8,7 @@ package struct Validity: Hashable, Sendable {
   ///
   /// Short lifetimes would not protect better here. Removing the credential file revokes a lost key at once, and
   /// renewal needs an authority, which should be offline. So a certificate usually ends with its authority, not before.
-  package static let usualLifetime = Duration.seconds(3_650 * 86_400)
+  package static let defaultLifetime = Duration.seconds(3_650 * 86_400)
 
   package let notBefore: Date
   package let notAfter: Date

@@ -35,7 +35,7 @@ final class Jobs: Sendable {
   }
 
   private struct State {
-    var next = 1
+    var nextJobID = 1
     /// In the order in which they were started.
     var jobs: [Job] = []
   }
@@ -75,8 +75,8 @@ final class Jobs: Sendable {
     let progress = Progress()
     let id = self.state.withLock { state -> Int? in
       guard state.jobs.count(where: { $0.state == .running }) < Self.runningCountMax else { return nil }
-      let id = state.next
-      state.next += 1
+      let id = state.nextJobID
+      state.nextJobID += 1
       if state.jobs.count >= 2 * Self.runningCountMax, let over = state.jobs.firstIndex(where: { $0.state != .running })
       {
         state.jobs.remove(at: over)

@@ -47,10 +47,10 @@ struct WebSite: Sendable {
     case .asset: return .response(Asset.response(request))
     case .webDAV: return Self.withSecurityHeaders(await DAVSite(self).answer(request), request)
     case .signIn(let cookie):
-      var response = self.forwardingPage(to: "/files" + self.startPath.encoded)
+      var response = self.redirectPage(to: "/files" + self.startPath.encoded)
       response.headers[.setCookie] = cookie
       return .response(response.withSecurityHeaders(request))
-    case .linked: return .response(self.forwardingPage(to: request.target).withSecurityHeaders(request))
+    case .linked: return .response(self.redirectPage(to: request.target).withSecurityHeaders(request))
     case .page: return Self.withSecurityHeaders(await self.answerPage(request), request)
     }
   }
@@ -61,7 +61,7 @@ struct WebSite: Sendable {
   /// with redirects after that. Browsers without the cookie get this page, too, so it says nothing about the domain.
   ///
   /// - Parameter place: path and query. The path must be one of this server's pages.
-  private func forwardingPage(to place: String) -> Response {
+  private func redirectPage(to place: String) -> Response {
     let link = HTML("a", ["href": place], "Open the page")
     var response = Response.html(
       .ok, Page(title: "Blocktree", path: "", principalPath: nil).html(link, self.program))

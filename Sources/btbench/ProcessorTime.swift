@@ -5,7 +5,7 @@ private import Glibc
 /// The processor time that processes have used.
 enum ProcessorTime {
   /// The processor time of this process, in seconds.
-  static var own: Double { self.of([getpid()]) }
+  static var ofThisProcess: Double { self.of([getpid()]) }
 
   /// The total processor time of these processes, in seconds. Processes that have ended count as 0.
   static func of(_ pids: [Int32]) -> Double {

@@ -327,7 +327,7 @@ struct DemoSteps: Sendable {
       }
     }
     self.command("btrpc --profile another-domain/profile --address \(made.address) ls /")
-    try await self.dialAsForeigner(made)
+    try await self.dialFromOtherDomain(made)
     self.result("refused: the process did not accept the certificate in the TLS handshake")
   }
 
@@ -342,7 +342,7 @@ struct DemoSteps: Sendable {
   }
 
   /// Dials with a certificate for the person's path, but from another domain's root.
-  private func dialAsForeigner(_ made: DomainCreation.Result) async throws {
+  private func dialFromOtherDomain(_ made: DomainCreation.Result) async throws {
     let key = SigningKey()
     let foreign = try CertificateAuthority(newRoot: SigningKey(), at: .now)
     let chain = try foreign.issueCredential(

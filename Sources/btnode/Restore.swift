@@ -193,7 +193,7 @@ struct Restore: AsyncParsableCommand {
         principal.invalidation.map { "\($0.isReplaced ? "other keys" : "removed") at \(time($0.time))" } ?? ""
       }
     }
-    if result.remembersRemovals { return }
+    if result.hasFormerCredentialList { return }
     let back = result.principals.filter { $0.invalidation == nil && $0.path != result.process }
     if back.isEmpty { return }
     Output.line(

@@ -114,11 +114,11 @@ struct BackupPlanTests {
       return plan
     }
     let domain = "bt://ztn46f5yexsfi5coiqpvxajplrv53pdskokyzmntfpmjxalmrgoa"
-    #expect(plan("/a", "/b c").hasSamePurpose(as: plan("/a", "\(domain)/b%20c")))
-    #expect(plan("/a", "/").hasSamePurpose(as: plan("/a", "\(domain)/")))
-    #expect(!plan("/a", "/").hasSamePurpose(as: plan("/a", nil)))
-    #expect(!plan("/Caf\u{e9}", "/").hasSamePurpose(as: plan("/Cafe\u{301}", "/")))
-    #expect(!plan("/a", "/Caf\u{e9}").hasSamePurpose(as: plan("/a", "/Cafe\u{301}")))
+    #expect(plan("/a", "/b c").hasSameClusterAndTarget(as: plan("/a", "\(domain)/b%20c")))
+    #expect(plan("/a", "/").hasSameClusterAndTarget(as: plan("/a", "\(domain)/")))
+    #expect(!plan("/a", "/").hasSameClusterAndTarget(as: plan("/a", nil)))
+    #expect(!plan("/Caf\u{e9}", "/").hasSameClusterAndTarget(as: plan("/Cafe\u{301}", "/")))
+    #expect(!plan("/a", "/Caf\u{e9}").hasSameClusterAndTarget(as: plan("/a", "/Cafe\u{301}")))
   }
 
   @Test("Of several clusters with the same target, only the one that was backed up there has its backups")

@@ -240,8 +240,8 @@ struct MessageStreamTests {
     }
 
     func received(_: [UInt8]) { self.heard.yield() }
-    func receivedAll() { self.port.finishReceiver() }
-    func serverStopping() {}
+    func peerFinishedSending() { self.port.finishReceiver() }
+    func serverBeganShutdown() {}
   }
 
   @Test("A program that confirms nothing, or ends, does not delay the outcomes of messages to others")

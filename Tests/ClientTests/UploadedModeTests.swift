@@ -65,7 +65,7 @@ struct UploadedModeTests {
     try files.replace(by: 1, mode: 0o644)
     let mode = try await Self.uploadedMode(0o600, files)
     #expect(files.mode(1) == 0o600)
-    await mode.reopenFormerFile(at: "/file", files)
+    await mode.restoreFormerPermissions(at: "/file", files)
     #expect(files.mode(1) == 0o644)
   }
 
@@ -75,12 +75,12 @@ struct UploadedModeTests {
     try files.replace(by: 1, mode: 0o644)
     var mode = try await Self.uploadedMode(0o600, files)
     files.state.withLock { $0.files[1]?.mode = 0o400 }
-    await mode.reopenFormerFile(at: "/file", files)
+    await mode.restoreFormerPermissions(at: "/file", files)
     #expect(files.mode(1) == 0o400)
     try files.replace(by: 1, mode: 0o644)
     mode = try await Self.uploadedMode(0o600, files)
     try files.replace(by: 2, mode: 0o600)
-    await mode.reopenFormerFile(at: "/file", files)
+    await mode.restoreFormerPermissions(at: "/file", files)
     #expect(files.mode(2) == 0o600)
   }
 

@@ -110,20 +110,20 @@ struct RequestsInFlightTests {
       #expect(self.requests.begin(request, now: self.start) == .accepted)
       self.requests.attach(task, to: request.unique)
     }
-    #expect(self.requests.handleSignal(1, isEnding: false, now: self.start) == task)
-    #expect(self.requests.handleSignal(2, isEnding: false, now: self.start) == nil)
-    #expect(self.requests.handleSignal(3, isEnding: true, now: self.start) == nil)
+    #expect(self.requests.handleSignal(1, isFatal: false, now: self.start) == task)
+    #expect(self.requests.handleSignal(2, isFatal: false, now: self.start) == nil)
+    #expect(self.requests.handleSignal(3, isFatal: true, now: self.start) == nil)
     let next = self.start + .milliseconds(100)
     #expect(self.requests.nextCheckTime == next)
     #expect(self.requests.dueSignalChecks(at: self.start).isEmpty)
     #expect(self.requests.dueSignalChecks(at: next) == [2])
-    #expect(self.requests.handleSignal(2, isEnding: true, now: next) == task)
+    #expect(self.requests.handleSignal(2, isFatal: true, now: next) == task)
     #expect(self.requests.dueSignalChecks(at: next + .seconds(1)).isEmpty)
   }
 
   @Test("A program is ending if a fatal signal is pending")
   func ending() {
-    func isEnding(pending: Int32, shared: Int32 = 0, blocked: Int32 = 0, ignored: Int32 = 0, caught: Int32 = 0) -> Bool
+    func isFatal(pending: Int32, shared: Int32 = 0, blocked: Int32 = 0, ignored: Int32 = 0, caught: Int32 = 0) -> Bool
     {
       func set(_ signal: Int32) -> String { String(signal == 0 ? 0 : 1 << UInt64(signal - 1), radix: 16) }
       return FatalSignalDetector(
@@ -138,13 +138,13 @@ struct RequestsInFlightTests {
           """
       ).hasFatalSignal
     }
-    #expect(isEnding(pending: SIGKILL))
-    #expect(isEnding(pending: 0, shared: SIGQUIT))
-    #expect(!isEnding(pending: 0))
-    #expect(!isEnding(pending: SIGURG, shared: SIGCHLD))
-    #expect(!isEnding(pending: SIGTERM, blocked: SIGTERM))
-    #expect(!isEnding(pending: SIGTERM, ignored: SIGTERM))
-    #expect(!isEnding(pending: SIGTERM, caught: SIGTERM))
+    #expect(isFatal(pending: SIGKILL))
+    #expect(isFatal(pending: 0, shared: SIGQUIT))
+    #expect(!isFatal(pending: 0))
+    #expect(!isFatal(pending: SIGURG, shared: SIGCHLD))
+    #expect(!isFatal(pending: SIGTERM, blocked: SIGTERM))
+    #expect(!isFatal(pending: SIGTERM, ignored: SIGTERM))
+    #expect(!isFatal(pending: SIGTERM, caught: SIGTERM))
     #expect(!FatalSignalDetector(status: "SigPnd").hasFatalSignal)
     #expect(!FatalSignalDetector(of: 0).hasFatalSignal)
   }

@@ -96,7 +96,7 @@ struct CrossingTests {
       let parted = try edit.splitByDirectoryGeneration()
       _ = try #require(await filesystem.markInodes(parted.others, of: directory.fileID, for: edit))
       // Meanwhile cleanup treats the inode as abandoned.
-      #expect(try await filesystem.reconcileMark(file, in: directory, mayCondemn: true) == .done)
+      #expect(try await filesystem.reconcileMark(file, in: directory, mayDeleteNameless: true) == .done)
       #expect(try await filesystem.newestRecord(file) == nil)
       #expect(try await filesystem.commit(&edit) == nil)
       #expect(try await Self.contents(filesystem) == ["a": 1])
@@ -117,7 +117,7 @@ struct CrossingTests {
       #expect(try await other.names("/site/d").isEmpty)
       for inode in try site.site.store.inodes(flag: .pendingMark) {
         let file = FileID(generation: DelegatedSite.generation, inode: InodeNumber(inode))
-        await other.reconcileMarkWithRetries(file, in: other.homeDirectory, mayCondemn: true)
+        await other.reconcileMarkWithRetries(file, in: other.homeDirectory, mayDeleteNameless: true)
       }
       #expect(try await other.get("/site/a") == [2])
       #expect(try site.markedCount == 0)
@@ -230,7 +230,7 @@ struct CrossingTests {
     let directory = try #require(place.parentWithinHome)
     for inode in try site.site.store.inodes(flag: .pendingMark) {
       let file = FileID(generation: DelegatedSite.generation, inode: InodeNumber(inode))
-      #expect(try await filesystem.reconcileMark(file, in: directory, mayCondemn: true) == .done)
+      #expect(try await filesystem.reconcileMark(file, in: directory, mayDeleteNameless: true) == .done)
     }
   }
 

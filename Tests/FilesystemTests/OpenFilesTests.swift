@@ -33,8 +33,8 @@ struct OpenFilesTests {
     ///   - isRemoved: Whether a principal's credential was removed.
     init(
       _ filesystem: Filesystem, path: String = "/node1", clock: Clock = Clock(),
-      ended: @escaping OpenFiles.FindEnded = { _, _ in nil },
-      isRemoved: @escaping OpenFiles.IsRemoved = { _ in false }
+      ended: @escaping OpenFiles.EndedActorsQuery = { _, _ in nil },
+      isRemoved: @escaping OpenFiles.CredentialRemovalCheck = { _ in false }
     ) {
       self.filesystem = filesystem
       self.runtime = ActorRuntime(process: path)

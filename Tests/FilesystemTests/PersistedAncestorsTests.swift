@@ -24,7 +24,7 @@ struct PersistedAncestorsTests {
       // More names than fit into four sectors, so that the directory has an integrity tree.
       for number in 0..<300 { try await filesystem.put("/site/n\(number)", []) }
       try await filesystem.refreshAncestors()
-      try await body(site, try #require(await filesystem.copiesOfAncestors()))
+      try await body(site, try #require(await filesystem.fetchAncestorsToPersist()))
     }
   }
 
@@ -70,7 +70,7 @@ struct PersistedAncestorsTests {
       #expect(try await filesystem.get("/site/direct") == Self.bytes("direct"))
       #expect(try await filesystem.get("/site/n1") == Self.bytes(""))
       try await filesystem.refreshAncestors()
-      let copies = try #require(await filesystem.copiesOfAncestors())
+      let copies = try #require(await filesystem.fetchAncestorsToPersist())
       #expect(!copies.homeEntryLinkVersions.isEmpty)
       try await filesystem.move("/site/direct", to: "/site/renamed")
       site.rootGate.cutOff()
@@ -91,11 +91,11 @@ struct PersistedAncestorsTests {
       let filesystem = site.siteFilesystem
       try await filesystem.put("/site/one-more", [])
       try await filesystem.refreshAncestors()
-      let copies = try #require(await filesystem.copiesOfAncestors())
+      let copies = try #require(await filesystem.fetchAncestorsToPersist())
       let (old, new) = (try #require(former.homeContent).sectors, try #require(copies.homeContent).sectors)
       let changed = new.count { old[$0.key] != $0.value }
       #expect(changed == 1 && new.count >= old.count)
-      #expect(await filesystem.copiesOfAncestors() == copies)
+      #expect(await filesystem.fetchAncestorsToPersist() == copies)
     }
   }
 

@@ -285,7 +285,7 @@ extension SectorCluster {
   }
 
   fileprivate func countAll() async throws {
-    while self.store.hasUncountedQuotas { try await self.countNextInodes() }
+    while self.store.hasUncountedQuotas { try await self.countNextInodesForQuotas() }
   }
 }
 

@@ -43,8 +43,8 @@ struct TaskTableTests {
     let holder = TaskRecord.RevokedPrincipal(principal: principal, keyID: Digest32(sha256: [1]), successor: key)
     let renewal = TaskRecord(kind: .rekey, path: path("/"), file: .rootDirectory, holder: holder, started: 1)
     let readHolder = try TaskRecord(id: renewal.id, bytes: renewal.bytes).revokedPrincipal
-    #expect(readHolder == holder && holder.isSucceeded(by: key))
-    #expect(!holder.isSucceeded(by: PrincipalKeys().agreement.publicKey))
+    #expect(readHolder == holder && holder.isSuperseded(by: key))
+    #expect(!holder.isSuperseded(by: PrincipalKeys().agreement.publicKey))
     // Tasks of the first release name no principal.
     #expect(self.record(1, of: nil).quotaOwner != self.record(2, of: nil).quotaOwner)
     let removals = ["/people/ann", "/people/bob", "/ann"].map { self.record(1, of: nil, removing: $0).quotaOwner }

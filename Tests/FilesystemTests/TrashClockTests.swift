@@ -49,7 +49,7 @@ struct TrashClockTests {
       for file in [Self.start, removed] {
         #expect(clock.age(removed: file, keptSeconds: Self.month) <= 15 * Self.day, "\(error)")
       }
-      #expect(clock.isRemovalTimeWrong(removed: removed, keptSeconds: Self.month) == (error > 0))
+      #expect(clock.isRemovalTimeTooFarAhead(removed: removed, keptSeconds: Self.month) == (error > 0))
       // The retention time does not become longer than that.
       clock.recordCheck(at: Self.start + 120 + 30 * Self.day, elapsed: 30 * Self.day)
       #expect(clock.age(removed: Self.start, keptSeconds: Self.month) >= 30 * Self.day)

@@ -51,7 +51,7 @@ struct TwoServicesTests {
       try await replacement.openDirectory(root)
       let rename = Filesystem.Rename(
         from: root, fromName: try PathComponent("e"), to: root, toName: entry.name, noReplace: false,
-        sourceWay: [root.fileID], targetWay: [root.fileID])
+        sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
       _ = try await one.performRename(rename, &replacement)
       try await other.put("/d/y", [3])
       #expect(try await one.commit(&replacement) == nil)
@@ -111,7 +111,7 @@ struct TwoServicesTests {
       try await edit.openDirectory(root)
       let rename = Filesystem.Rename(
         from: root, fromName: try PathComponent("site"), to: root, toName: try PathComponent("place"), noReplace: true,
-        sourceWay: [root.fileID], targetWay: [root.fileID])
+        sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
       _ = try await one.performRename(rename, &edit)
       try await other.add(domain.principal(.user, "/site/people/ann"))
       #expect(try await one.commit(&edit) == nil)

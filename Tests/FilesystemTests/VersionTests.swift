@@ -291,7 +291,7 @@ struct VersionTests {
       }
       var items = OldestTrashItems()
       #expect(items.toDelete.isEmpty)
-      for time in [Int64(3), 1, 4, 2] { items.add(try item(time, OldestTrashItems.freedByteCount / 2)) }
+      for time in [Int64(3), 1, 4, 2] { items.add(try item(time, OldestTrashItems.targetByteCountToFree / 2)) }
       items.add(try item(0, 0))
       #expect(items.toDelete.map(\.removalTime) == [1, 2])
       for time in Int64(10)..<20_000 { items.add(try item(time, 1)) }

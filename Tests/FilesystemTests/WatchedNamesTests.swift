@@ -82,24 +82,24 @@ struct WatchedNamesTests {
     var names = WatchedNames(root: Self.file(10), at: path("/a"), in: .root)
     _ = names.setNames(of: Self.file(10), to: try Self.entries(["d/": 20]), at: 1)
     names.setLocation(of: Self.file(20), to: try Self.location(10, "d"))
-    #expect(names.closedDirectories == [Self.file(20)])
+    #expect(names.unlistableDirectories == [Self.file(20)])
     _ = names.setNames(of: Self.file(20), to: try Self.entries(["e/": 30, "file": 21]), at: 1)
     names.setLocation(of: Self.file(30), to: try Self.location(20, "e"))
     names.close(Self.file(20))
-    #expect(names.closedDirectories == [Self.file(20)] && names.count == 1)
+    #expect(names.unlistableDirectories == [Self.file(20)] && names.count == 1)
     #expect(names.covers(Self.file(20)) && !names.covers(Self.file(21)) && !names.covers(Self.file(30)))
   }
 
   @Test("Inodes of other clusters are known, because the process's own log does not show their changes")
   func otherClusters() throws {
     var names = WatchedNames(root: Self.file(10), at: path("/a"), in: 2)
-    #expect(names.otherDirectories == [Self.file(10)])
+    #expect(names.otherClusterDirectories == [Self.file(10)])
     var entries = try Self.entries(["old": 11, "d/": 12])
     entries.append(DirectoryEntry(name: try PathComponent("new"), fileID: Self.file(1, 2), type: .file, key: nil))
     _ = names.setNames(of: Self.file(10), to: entries, at: 1)
-    #expect(names.otherDirectories == [Self.file(10), Self.file(12)] && names.otherFiles == [Self.file(11)])
+    #expect(names.otherClusterDirectories == [Self.file(10), Self.file(12)] && names.otherClusterFiles == [Self.file(11)])
     _ = names.setNames(of: Self.file(10), to: try Self.entries([:]), at: 2)
-    #expect(names.otherDirectories == [Self.file(10)] && names.otherFiles.isEmpty)
+    #expect(names.otherClusterDirectories == [Self.file(10)] && names.otherClusterFiles.isEmpty)
   }
 
   @Test("Random changes give the same names and differences as a comparison of all names", arguments: Seeds.first(4))

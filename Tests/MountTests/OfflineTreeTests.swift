@@ -127,9 +127,9 @@ struct OfflineTreeTests {
     #expect(await self.errno { _ = try await kept.tree.open(file, writes: true, creation: nil) } == EROFS)
     #expect(await self.errno { try await kept.tree.remove(file, .file) } == EROFS)
     #expect(kept.domain.calls.count == calls)
-    #expect(kept.tree.unchangedFor > .zero)
+    #expect(kept.tree.guaranteedUnchangedDuration > .zero)
     await kept.setConnected(true)
-    #expect(kept.tree.unchangedFor == .zero)
+    #expect(kept.tree.guaranteedUnchangedDuration == .zero)
     _ = try await kept.tree.makeDirectory(new, mode: 0o755, unix: nil)
     #expect(try kept.domain.info("/new").type == .directory)
   }

@@ -34,13 +34,13 @@ struct HealthStateTests {
   func member() {
     for answersFirst in [true, false] {
       let health = HealthState()
-      health.set(isHeldBack: true)
-      if answersFirst { health.set(isServing: true) } else { health.set(isHeldBack: false) }
+      health.set(isCatchingUp: true)
+      if answersFirst { health.set(isServing: true) } else { health.set(isCatchingUp: false) }
       #expect(!health.isServing)
-      if answersFirst { health.set(isHeldBack: false) } else { health.set(isServing: true) }
+      if answersFirst { health.set(isCatchingUp: false) } else { health.set(isServing: true) }
       #expect(health.isServing)
       health.end()
-      health.set(isHeldBack: false)
+      health.set(isCatchingUp: false)
       #expect(!health.isServing)
     }
   }

@@ -41,7 +41,7 @@ struct ScrubProgressTests {
     var record = Self.record { $0.running = nil }
     let week = Duration.seconds(604_800)
     func timeToNextPassAfterStart(at now: Int64) -> Duration? {
-      record.correctEnd(now: now)
+      record.clampLastPassEnd(now: now)
       return record.timeToNextPass(every: week, now: now)
     }
     #expect(timeToNextPassAfterStart(at: 1_800_000_060 + 600_000) == .seconds(4_800))

@@ -125,6 +125,6 @@ struct TraceSettingsTests {
   func others(environment: [String: String], isFault: Bool) async throws {
     let configuration = try await self.configuration(environment)
     #expect(configuration.traces == nil)
-    #expect((configuration.traceFault != nil) == isFault)
+    #expect((configuration.traceSettingsError != nil) == isFault)
   }
 }

@@ -73,7 +73,7 @@ struct RobustnessTests {
   }
 
   @Test("A leader knows when a member was present, even if it reads the answer much later")
-  func lateAnswer() throws {
+  func makeTimeoutError() throws {
     var subject = try Subject()
     subject.lead()
     func ask() throws -> HeartbeatRound {

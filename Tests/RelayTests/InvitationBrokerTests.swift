@@ -59,7 +59,7 @@ struct InvitationBrokerTests {
   @Test("Calls for an invitation are limited in total, at a time, and in duration")
   func limits() async throws {
     var limits = InvitationBroker.Limits()
-    (limits.callsMax, limits.callsAtATimeMax, limits.answerTimeout) = (3, 1, .milliseconds(1))
+    (limits.callsMax, limits.concurrentCallsPerInvitationMax, limits.answerTimeout) = (3, 1, .milliseconds(1))
     let invitationBroker = InvitationBroker(limits)
     let invitation = try invitationBroker.open(Self.id, for: path("/ann"))
     for _ in 0..<3 { await #expect(throws: MessageError.expired) { try await invitationBroker.ask(Self.id, .empty) } }
@@ -83,7 +83,7 @@ struct InvitationBrokerTests {
   @Test("The number of invitations is limited, principals share it, and ids are unique")
   func places() throws {
     var limits = InvitationBroker.Limits()
-    (limits.openMax, limits.openOfPrincipalMax) = (16, 2)
+    (limits.openMax, limits.openInvitationsPerPrincipalMax) = (16, 2)
     let invitationBroker = InvitationBroker(limits)
     func open(_ byte: UInt8, _ principal: String) throws -> InvitationBroker.Invitation {
       try invitationBroker.open([byte], for: path(principal))

@@ -112,7 +112,7 @@ struct QuotaTests {
     }
     let count = QuotaCommand.count(after: 5, through: 9, isLast: false)
     #expect(QuotaCommand(bytes: count.fact.value) == count)
-    let tooMany = QuotaCommand.count(after: 0, through: QuotaCommand.inodesPerCountMax + 1, isLast: false)
+    let tooMany = QuotaCommand.count(after: 0, through: QuotaCommand.inodesPerCountCommandMax + 1, isLast: false)
     #expect(QuotaCommand(bytes: tooMany.fact.value) == nil)
     #expect(QuotaCommand(bytes: []) == nil && QuotaCommand(bytes: [9]) == nil)
   }

@@ -34,8 +34,8 @@ struct FormerCredentialTests {
       let known = try #require(all[path("/ann")])
       #expect(
         known.serial == 9 && known.removedAtNanoseconds == 7 && known.kind == .process && known.keyID == second.keyID)
-      #expect(all.refusedSerial(at: path("/ann")) == 9)
-      #expect(all.refusedSerial(at: path("/ann/x")) == nil)
+      #expect(all.highestRefusedSerial(at: path("/ann")) == 9)
+      #expect(all.highestRefusedSerial(at: path("/ann/x")) == nil)
     }
   }
 
@@ -44,11 +44,11 @@ struct FormerCredentialTests {
     var all = FormerCredentials()
     all.note(.init(directory: path("/site"), serial: 8))
     all.note(.init(directory: path("/site"), serial: 3))
-    #expect(all.refusedSerial(at: path("/site/a/b")) == 7)
-    #expect(all.refusedSerial(at: path("/site")) == nil)
-    #expect(all.refusedSerial(at: path("/sitex")) == nil)
+    #expect(all.highestRefusedSerial(at: path("/site/a/b")) == 7)
+    #expect(all.highestRefusedSerial(at: path("/site")) == nil)
+    #expect(all.highestRefusedSerial(at: path("/sitex")) == nil)
     all.note(self.former("/site/a/b", serial: 20))
-    #expect(all.refusedSerial(at: path("/site/a/b")) == 20)
+    #expect(all.highestRefusedSerial(at: path("/site/a/b")) == 20)
   }
 
   @Test("Encoding and decoding preserves the table, and invalid bytes are refused")
@@ -93,10 +93,10 @@ struct FormerCredentialTests {
     for path in forgotten {
       let former = try #require(before[path])
       guard former.expiresAtSeconds >= Self.time else { continue }
-      #expect(all.refusedSerial(at: path).map { $0 >= former.serial } == true)
+      #expect(all.highestRefusedSerial(at: path).map { $0 >= former.serial } == true)
     }
     // New credentials are accepted, because their serials are higher than all of these.
-    #expect(all.refusedSerial(at: path("/new")).map { $0 < 1_300 } == true)
+    #expect(all.highestRefusedSerial(at: path("/new")).map { $0 < 1_300 } == true)
   }
 
   @Test("A former credential is remembered as long as its file exists, as in a restored store")

@@ -371,7 +371,7 @@ struct FencingTokensTests {
 
   @Test("Lock numbers combine the term and a counter, as in the first release, until a restore")
   func terms() {
-    #expect(FencingTokens.tokenToContinueAfter(in: 7, written: nil) == 7 << 32)
+    #expect(FencingTokens.lastTokenAtTermStart(in: 7, written: nil) == 7 << 32)
     #expect(!FencingTokens.areStored(in: 7))
   }
 
@@ -387,14 +387,14 @@ struct FencingTokensTests {
       written: second + 5, former: 1 << 33, atMilliseconds: Self.time - 60_000)
     #expect(third > second + 5)
     #expect(third <= UInt64(Int64.max))
-    #expect(FencingTokens.tokenToContinueAfter(in: 1 << 33 + 7, written: third) == third)
+    #expect(FencingTokens.lastTokenAtTermStart(in: 1 << 33 + 7, written: third) == third)
   }
 
   @Test("Lock numbers continue above those of a store that the first release restored")
   func restoredBefore() {
     for term: UInt64 in [1 << 32, 1 << 32 + 9, 1 << 33 - 1 << 17, 1 << 34 + 1 << 31] {
       let before = term << 32 + 1_000_000
-      let next = FencingTokens.tokenToContinueAfter(in: term, written: nil)
+      let next = FencingTokens.lastTokenAtTermStart(in: term, written: nil)
       #expect(next > before)
       let restored = FencingTokens.lastTokenAfterRestore(written: nil, former: term, atMilliseconds: Self.time)
       #expect(restored > next)

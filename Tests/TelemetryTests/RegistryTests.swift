@@ -14,7 +14,7 @@ struct RegistryTests {
   }
 
   private func dropped(by registry: MetricsRegistry? = nil) -> MetricFamily.Value? {
-    self.family(MetricsRegistry.droppedName, in: registry)?.samples.first?.value
+    self.family(MetricsRegistry.droppedSeriesCounterName, in: registry)?.samples.first?.value
   }
 
   @Test("Counters only grow, and equal labels in any order share a series")
@@ -91,7 +91,7 @@ struct RegistryTests {
     ]
     for labels in refused { Counter(label: "refused", dimensions: labels, factory: self.registry).increment() }
     Counter(label: "", factory: self.registry).increment()
-    Counter(label: MetricsRegistry.droppedName, factory: self.registry).increment(by: 100)
+    Counter(label: MetricsRegistry.droppedSeriesCounterName, factory: self.registry).increment(by: 100)
     #expect(self.family("refused") == nil)
     #expect(self.dropped() == .integer(UInt64(refused.count + 2)))
   }
@@ -120,12 +120,12 @@ struct RegistryTests {
     #expect(self.dropped(by: registry) == .integer(6))
     for name in ["b", "c", "d"] { Counter(label: name, factory: registry).increment() }
     // The limit of series is reached before that of names.
-    #expect(registry.families().map(\.name) == ["a", "b", "c", MetricsRegistry.droppedName])
+    #expect(registry.families().map(\.name) == ["a", "b", "c", MetricsRegistry.droppedSeriesCounterName])
     #expect(self.dropped(by: registry) == .integer(7))
     for counter in counters { counter.destroy() }
     #expect(self.family("a", in: registry) == nil)
     for name in ["d", "e"] { Counter(label: name, factory: registry).increment() }
-    #expect(registry.families().map(\.name) == ["b", "c", "d", MetricsRegistry.droppedName])
+    #expect(registry.families().map(\.name) == ["b", "c", "d", MetricsRegistry.droppedSeriesCounterName])
     #expect(self.dropped(by: registry) == .integer(8))
   }
 

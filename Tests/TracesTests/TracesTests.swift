@@ -73,7 +73,7 @@ struct TracesTests {
   func together() async throws {
     let recorder = TraceRecorder(ratio: 1)
     let requests = (0..<2).compactMap { recorder.beginRequest("Write \($0)", from: nil) }
-    await RecordedSpan.runShared(for: requests) { RecordedSpan.begin("commit")?.end() }
+    await RecordedSpan.runInSharedSpan(for: requests) { RecordedSpan.begin("commit")?.end() }
     let spans = recorder.dequeue(10)
     #expect(spans.map(\.name) == ["commit", "done with others"])
     #expect(spans.map(\.parent) == requests.map { $0.trace.spanID })

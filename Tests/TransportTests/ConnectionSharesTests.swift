@@ -215,14 +215,14 @@ struct RefusalNoticeTests {
   @Test("The notice differs from a server's normal first bytes")
   func bytes() {
     let notice = ByteBuffer(bytes: RefusalNotice.bytes)
-    #expect(RefusalNotice.isBeginning(of: notice.readableBytesView))
+    #expect(RefusalNotice.isAtStart(of: notice.readableBytesView))
     #expect(notice.readableBytes == 9 + Int(RefusalNotice.bytes[2]))
     // A server's normal settings frame, and an incomplete frame.
     #expect(
-      !RefusalNotice.isBeginning(
+      !RefusalNotice.isAtStart(
         of: ByteBuffer(bytes: [0, 0, 12, 4] + [UInt8](repeating: 0, count: 17)).readableBytesView))
     for count in 0..<17 {
-      #expect(!RefusalNotice.isBeginning(of: ByteBuffer(bytes: RefusalNotice.bytes.prefix(count)).readableBytesView))
+      #expect(!RefusalNotice.isAtStart(of: ByteBuffer(bytes: RefusalNotice.bytes.prefix(count)).readableBytesView))
     }
   }
 }

@@ -207,7 +207,7 @@ private final class IdleReceiver: StreamReceiver {
   init(_ port: StreamPort) { self.port = port }
 
   func received(_ message: [UInt8]) {}
-  func receivedAll() {}
+  func peerFinishedSending() {}
   func becameWritable() {}
 }
 
@@ -240,7 +240,7 @@ final class EchoReceiver: StreamReceiver {
     if !self.waiting.isEmpty { self.port.pause() }
   }
 
-  func receivedAll() {
+  func peerFinishedSending() {
     self.isInputOver = true
     self.becameWritable()
   }
@@ -251,9 +251,9 @@ final class EchoReceiver: StreamReceiver {
     if self.isInputOver { self.port.finishReceiver() } else if self.service.mayEcho.isSet { self.port.resume() }
   }
 
-  func serverStopping() {
+  func serverBeganShutdown() {
     self.waiting.append(Self.farewell)
-    self.receivedAll()
+    self.peerFinishedSending()
   }
 }
 
@@ -289,8 +289,8 @@ final class Correspondent: StreamReceiver {
   }
 
   func received(_ message: [UInt8]) { self.answers.messages.withLock { $0.append(message) } }
-  func receivedAll() { self.port.finishReceiver() }
-  func serverStopping() {}
+  func peerFinishedSending() { self.port.finishReceiver() }
+  func serverBeganShutdown() {}
 }
 
 final class Correspondence: Sendable {

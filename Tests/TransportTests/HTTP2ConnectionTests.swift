@@ -266,14 +266,14 @@ struct HTTP2ConnectionTests {
     while let notice = try pair.server.readOutbound(as: ByteBuffer.self) { try pair.client.writeInbound(notice) }
     pair.move()
     #expect(pair.served.isEmpty)
-    #expect(call.finalStatus?.error == CallStatus.notBegun)
+    #expect(call.finalStatus?.error == CallStatus.notBegunError)
 
     // A task that waits for a call that can no longer start must get an error.
     let late = HTTP2Stream(call.connection)
     let changeCount = late.waiters.changeCount
     late.reset(.cancelled)
     #expect(late.waiters.changeCount > changeCount)
-    #expect(late.finalStatus?.error == CallStatus.notBegun)
+    #expect(late.finalStatus?.error == CallStatus.notBegunError)
   }
 
   @Test("A silent peer is checked with a PING, and disconnected if it does not answer")

@@ -34,7 +34,7 @@ struct OperationStreamTests {
     let stream = self.stream
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
-        await stream.run(lateAnswer: { Late() }) {
+        await stream.run(makeTimeoutError: { Late() }) {
           await withCheckedContinuation { ended in
             eventLoop.execute {
               let attending = Mutex<WakeSignal?>(nil)
@@ -50,7 +50,7 @@ struct OperationStreamTests {
                 }
               }
               attending.withLock { $0 = made }
-              stream.setReceiver(made)
+              stream.setWakeSignal(made)
             }
           }
         }

@@ -230,8 +230,8 @@ struct WebDAVTests {
       try locks.allowsChange([], to: path("/ab"), now: now)
         && !locks.allowsChange([], to: path("/"), isDeep: true, now: now))
     #expect(try locks.refresh([lock.token], on: path("/a"), seconds: 120, now: now + .seconds(59)) != nil)
-    #expect(try locks.on(path("/a"), now: now + .seconds(100)).count == 1)
-    #expect(try locks.on(path("/a"), now: now + .seconds(200)).isEmpty)
+    #expect(try locks.covering(path("/a"), now: now + .seconds(100)).count == 1)
+    #expect(try locks.covering(path("/a"), now: now + .seconds(200)).isEmpty)
 
     // While a file is replaced, clients can lock other files, but neither this one nor its directory with all files.
     let change = DAVLocks.Change(to: try path("/d/f"))

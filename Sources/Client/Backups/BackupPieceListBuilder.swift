@@ -12,7 +12,7 @@ struct BackupPieceListBuilder: Sendable {
   private static let entryByteCount = Digest32.byteCount + 4
   /// Average number of entries in a list. A list ends after a piece whose digest says so, and not after a fixed number
   /// of pieces, so that similar backups get equal lists.
-  private static let countMean = 1_024
+  private static let meanEntriesPerList = 1_024
   private static let countMax = 16_384
 
   /// - Returns: the list that ends after this piece, if one does.
@@ -20,7 +20,7 @@ struct BackupPieceListBuilder: Sendable {
     let digest = piece.digest.bytes
     self.bytes += digest
     withUnsafeBytes(of: UInt32(clamping: piece.byteCount).littleEndian) { self.bytes.append(contentsOf: $0) }
-    let ends = (Int(digest[0]) << 8 | Int(digest[1])) % Self.countMean == 0
+    let ends = (Int(digest[0]) << 8 | Int(digest[1])) % Self.meanEntriesPerList == 0
     return ends || self.bytes.count >= Self.countMax * Self.entryByteCount ? self.finish() : nil
   }
 

@@ -40,7 +40,7 @@ extension ClusterClient {
         }
         hasBegun.set()
         try await accept(header)
-        var arriving = ArrivingPieces()
+        var arriving = PieceAssembler()
         while let message = try await messages.next(isolation: #isolation) {
           if message.hasTrailer {
             guard arriving.isEmpty else { break }
@@ -97,7 +97,7 @@ extension ClusterClient {
 }
 
 /// Reassembles the requested pieces of the last offer.
-private struct ArrivingPieces {
+private struct PieceAssembler {
   private static let piecesPerOfferMax = 256
 
   private var wanted: ArraySlice<BackupPiece> = []

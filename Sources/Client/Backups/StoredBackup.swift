@@ -77,9 +77,9 @@ package struct StoredBackup: Sendable {
 
   package func encodedDescription() throws -> [UInt8] {
     var bytes = BackupFormat.beginning(BackupFormat.storeFileVersion)
-    var former = Digest32(sha256: bytes)
+    var previousDigest = Digest32(sha256: bytes)
     func add(_ message: Blocktree_V1_BackupPiecesResponse) throws {
-      bytes += BackupFormat.encodePart(try message.serializedBytes(), after: &former)
+      bytes += BackupFormat.encodePart(try message.serializedBytes(), after: &previousDigest)
     }
     try add(.with { $0.header = self.header })
     var rest = self.listPieces[...]
@@ -96,7 +96,7 @@ package struct StoredBackup: Sendable {
   private struct MessageReader {
     private let bytes: [UInt8]
     private(set) var offset = 0
-    private var former = Digest32.zero
+    private var previousDigest = Digest32.zero
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
@@ -105,7 +105,7 @@ package struct StoredBackup: Sendable {
       guard self.bytes.starts(with: BackupFormat.magic) else { throw .notABackup }
       guard self.bytes.starts(with: beginning) else { throw .newerFormat }
       self.offset = beginning.count
-      self.former = Digest32(sha256: beginning)
+      self.previousDigest = Digest32(sha256: beginning)
     }
 
     /// The next message; nil at the end.
@@ -121,10 +121,10 @@ package struct StoredBackup: Sendable {
       let count = length.reversed().reduce(0) { $0 << 8 | Int($1) }
       guard count <= BackupFormat.messageByteCountMax else { throw .checksumWrong }
       let message = try take(count)
-      let digest = BackupFormat.digest(of: length, message, after: self.former)
+      let digest = BackupFormat.digest(of: length, message, after: self.previousDigest)
       guard try take(Digest32.byteCount) == digest.bytes else { throw .checksumWrong }
       guard let part = try? Blocktree_V1_BackupPiecesResponse(serializedBytes: message) else { throw .itemMalformed }
-      (self.former, self.offset) = (digest, rest.startIndex)
+      (self.previousDigest, self.offset) = (digest, rest.startIndex)
       return part
     }
   }

@@ -4,14 +4,14 @@ internal import Transport
 
 /// A time limit that does not count time in which this program is suspended, for example while the machine sleeps.
 package struct AwakeTimeout: Sendable {
-  private let end: AwakeInstant?
+  private let deadline: AwakeInstant?
   /// How long the program had been suspended in total when this time limit began.
   private let suspendedTimeAtStart = AwakeInstant.suspendedTimeSinceStart
 
   /// - Parameter duration: nil for no limit.
-  package init(_ duration: Duration? = nil) { self.end = duration.map { .now + $0 } }
+  package init(_ duration: Duration? = nil) { self.deadline = duration.map { .now + $0 } }
 
-  package var isOver: Bool { self.end.map { $0 <= .now } ?? false }
+  package var isOver: Bool { self.deadline.map { $0 <= .now } ?? false }
 
   /// Corrects the error of a call that started together with this time limit.
   ///

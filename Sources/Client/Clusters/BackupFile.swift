@@ -136,11 +136,11 @@ package final class BackupFileWriter {
       return
     }
     defer { LocalFile.close(former) }
-    guard flock(former, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else { throw Self.usedByOther(partial) }
+    guard flock(former, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else { throw Self.fileInUseError(partial) }
     _ = LocalFile.withPath(partial) { unlink($0) }
   }
 
-  private static func usedByOther(_ partial: String) -> BlocktreeError {
+  private static func fileInUseError(_ partial: String) -> BlocktreeError {
     BlocktreeError(
       code: .failedPrecondition, reason: .localFile, message: "\(partial): another backup is writing this file",
       metadata: ["path": partial, "errno": "\(EBUSY)"])
@@ -173,7 +173,7 @@ package final class BackupFileWriter {
     }
     guard fsync(self.descriptor) == 0 else { throw BlocktreeError.localFile(self.partial, errno) }
     guard !Self.exists(self.path) else { throw BlocktreeError.localFile(self.path, EEXIST) }
-    guard self.hasTemporaryFile else { throw Self.usedByOther(self.partial) }
+    guard self.hasTemporaryFile else { throw Self.fileInUseError(self.partial) }
     guard LocalFile.renameSettingErrno(self.partial, self.path) == 0 else {
       throw BlocktreeError.localFile(self.path, errno)
     }

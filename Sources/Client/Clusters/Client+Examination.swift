@@ -56,7 +56,7 @@ package struct ProcessExamination: Sendable {
 }
 
 extension Client {
-  private typealias Examined = Result<ProcessExamination, ConnectionFault>
+  private typealias ExaminationResult = Result<ProcessExamination, ConnectionFault>
 
   /// Examines one process over a separate connection, if necessary with the help of other processes. Changes nothing.
   ///
@@ -76,11 +76,11 @@ extension Client {
     return await self.examineOverAssistedConnection(path, addresses, limit).map { .success($0) } ?? direct
   }
 
-  private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async -> Examined {
+  private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async -> ExaminationResult {
     guard !addresses.isEmpty else { return .failure(.noAddress) }
     let dialer: Dialer
     do throws(BlocktreeError) { dialer = try self.cluster.dialer() } catch { return .failure(.other(error.message)) }
-    return await withTaskGroup(of: (Int, Examined)?.self) { tasks in
+    return await withTaskGroup(of: (Int, ExaminationResult)?.self) { tasks in
       for (index, address) in addresses.enumerated() {
         tasks.addTask { (index, await Self.dialAndExamine(path, address, dialer, limit)) }
       }
@@ -103,7 +103,7 @@ extension Client {
 
   private static func dialAndExamine(
     _ path: TreePath?, _ address: NetworkAddress, _ dialer: Dialer, _ limit: Duration
-  ) async -> Examined {
+  ) async -> ExaminationResult {
     do {
       return .success(
         try await dialer.withConnection(to: address, expecting: path) { connection in

@@ -81,7 +81,7 @@ final class ClusterCaller: Sendable {
     if let open { return open }
     let limit = [patience, remaining ?? self.configuration.timeout].compactMap { $0 }.min()
     let connection = try await self.connectThroughPool(
-      place, limit: limit, isSilence: patience.map { $0 == limit } ?? false)
+      place, limit: limit, timeoutMarksUnresponsive: patience.map { $0 == limit } ?? false)
     let home = connection.peer.path.parent ?? .root
     let belongs = self.state.withLock { state in
       if !state.isHomeConfirmed {
@@ -107,9 +107,9 @@ final class ClusterCaller: Sendable {
 
   /// Gets a connection from the pool, within a time limit. After that, the pool continues to connect for later calls.
   ///
-  /// - Parameter isSilence: whether exceeding the limit marks the address as not answering.
+  /// - Parameter timeoutMarksUnresponsive: whether exceeding the limit marks the address as not answering.
   private func connectThroughPool(
-    _ place: ClusterEndpoints.Endpoint, limit: Duration?, isSilence: Bool
+    _ place: ClusterEndpoints.Endpoint, limit: Duration?, timeoutMarksUnresponsive: Bool
   ) async throws -> NodeConnection {
     guard let limit else { return try await self.shared.pool.connection(to: place.address, expecting: place.path) }
     let connection = try await withThrowingTaskGroup(of: NodeConnection?.self) { group in
@@ -122,7 +122,7 @@ final class ClusterCaller: Sendable {
       return try await group.next() ?? nil
     }
     if let connection { return connection }
-    if isSilence { self.state.withLock { $0.registry.failed(place, wasSilent: true) } }
+    if timeoutMarksUnresponsive { self.state.withLock { $0.registry.failed(place, wasSilent: true) } }
     throw BlocktreeError(
       code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(place.address): no answer in time",
       metadata: ["address": "\(place.address)"], retry: .elsewhere)

@@ -21,7 +21,7 @@ package final class KnownIncarnations: Sendable {
     /// The generation that the processes of a directory serve, if one of them has shown a warrant. The root's is 1.
     var generations: [TreePath: UInt64]
     /// The last valid header from each directory. An equal header needs no new verification of its signature.
-    var texts: [TreePath: String] = [:]
+    var lastValidHeaders: [TreePath: String] = [:]
   }
 
   /// The maximum number of directories to remember, which is more than a client ever needs.
@@ -83,7 +83,7 @@ package final class KnownIncarnations: Sendable {
         if let storedGeneration, storedGeneration == 0 || storedGeneration > known.generation { return .current }
         return .stale(present: known.incarnation)
       }
-      if text == state.texts[directory] { return .current }
+      if text == state.lastValidHeaders[directory] { return .current }
       guard let warrant = try? IncarnationHeader.warrant(text, root: self.root) else {
         return .stale(present: known?.incarnation ?? 1)
       }
@@ -97,7 +97,7 @@ package final class KnownIncarnations: Sendable {
       guard generation != nil || state.generations.count < Self.countMax else { return .current }
       state.generations[directory] = warrant.generation
       state.warrants[warrant.generation] = warrant
-      state.texts[directory] = text
+      state.lastValidHeaders[directory] = text
       return present == warrant ? .current : .newer
     }
   }

@@ -44,7 +44,7 @@ extension Client {
         return try await self.watchOnce(path, recursive, progress, body)
       } catch {
         // Errors of `body` belong to the caller.
-        if let thrown = progress.state.withLock({ $0.thrown }) { throw thrown }
+        if let bodyError = progress.state.withLock({ $0.bodyError }) { throw bodyError }
         try Task.checkCancellation()
         let failure = try BlocktreeError(thrown: error)
         if failure.isUnknownCall, progress.state.withLock({ !$0.acceptsAnyMember }) {
@@ -71,7 +71,7 @@ extension Client {
   ) async throws {
     try await self.core.performRouted(path, timeout: nil, isMutation: false) { attempt in
       let (asked, cluster) = (attempt.path, attempt.cluster)
-      try await attempt.call(isReplayable: { progress.state.withLock { $0.thrown == nil } }) { connection, options in
+      try await attempt.call(isReplayable: { progress.state.withLock { $0.bodyError == nil } }) { connection, options in
         let request = progress.state.withLock { state in
           Blocktree_V1_WatchRequest.with {
             $0.path = asked
@@ -85,7 +85,7 @@ extension Client {
           guard let first = try await messages.next(isolation: #isolation) else { return }
           try await progress.handle(first, at: asked, insteadOf: path, body)
           // From now on, the process answers only when something changes.
-          try await cluster.awaitingEvents(over: connection) {
+          try await cluster.withPeriodicHealthChecks(over: connection) {
             while let message = try await messages.next(isolation: #isolation) {
               try await progress.handle(message, at: asked, insteadOf: path, body)
             }
@@ -106,7 +106,7 @@ private final class WatchProgress: Sendable {
     var hasAdvanced = false
     var acceptsAnyMember = false
     /// The error of the caller's own code.
-    var thrown: (any Error)?
+    var bodyError: (any Error)?
   }
 
   let state: Mutex<State>
@@ -130,7 +130,7 @@ private final class WatchProgress: Sendable {
       // The caller's code may compute for long, which must not delay the connection.
       try await withTaskExecutorPreference(globalConcurrentExecutor) { try await body(report) }
     } catch {
-      self.state.withLock { $0.thrown = error }
+      self.state.withLock { $0.bodyError = error }
       throw error
     }
     self.state.withLock { state in

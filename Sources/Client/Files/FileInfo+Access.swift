@@ -23,7 +23,7 @@ extension FileInfo {
   /// permissions that every caller has, so the copy is never more open than the original.
   package var initialCopyMode: FileMode {
     if InjectedClientFault.openCopiesEarly.isEnabled { return self.mode }
-    let all = AccessRules(self).map { UInt16($0.forAll.rawValue) } ?? 0
+    let all = AccessRules(self).map { UInt16($0.permissionsOfEveryCaller.rawValue) } ?? 0
     return FileMode(rawValue: self.mode.rawValue & 0o700 | all << 3 | all)
   }
 

@@ -47,12 +47,12 @@ public final class OpenFile: Sendable {
     /// the process did not send it.
     var holder: Data
     /// Holders that tried to take over the locks after this file was lost, oldest first.
-    var successors: [Data] = []
+    var successorLockHolders: [Data] = []
     /// Proves to another process the rights that the file was opened with; empty if the process gave none.
     var accessProof: Data
     /// Tasks that wait for the loss of the file or its locks.
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
     var isOver = false
   }
 
@@ -219,10 +219,10 @@ public final class OpenFile: Sendable {
 
   /// Makes a call that changes nothing, or that can safely be repeated.
   private func ask(
-    _ message: some OpenFileMessage, timeout: Duration? = nil, goesAlone: Bool = false
+    _ message: some OpenFileMessage, timeout: Duration? = nil, usesSeparateCall: Bool = false
   ) async throws -> FileMessage.Outcome {
     try await self.call(timeout: timeout) { connection, options in
-      try await self.streams.perform(message, over: connection, options, goesAlone: goesAlone)
+      try await self.streams.perform(message, over: connection, options, usesSeparateCall: usesSeparateCall)
     }
   }
 
@@ -247,11 +247,11 @@ public final class OpenFile: Sendable {
 
   /// Makes a call with much data. Mounts make many of these at once, and small calls must not wait for them.
   private func performLargeCall<Answer: Sendable>(
-    _ direction: LargeCalls.Direction, over connection: NodeConnection, _ options: CallOptions,
+    _ direction: LargeCallScheduler.Direction, over connection: NodeConnection, _ options: CallOptions,
     _ call: @escaping @Sendable (NodeConnection, CallOptions) async throws -> Answer
   ) async throws -> Answer {
     try await self.client.core.shared.largeCalls.perform(
-      direction, over: connection, isApart: self.client.reopensFiles, options, call)
+      direction, over: connection, usesCompanion: self.client.reopensFiles, options, call)
   }
 
   private var streams: SharedFileOperationStreams { self.client.core.shared.fileOperationStreams }
@@ -497,9 +497,9 @@ public final class OpenFile: Sendable {
     let own = self.state.withLock { $0.holder }
     // Another open file may have taken the locks over, and been lost before it got the answer.
     let holders = former.state.withLock { state in
-      let holders = [state.holder] + state.successors
-      if !own.isEmpty, !state.successors.contains(own) {
-        state.successors = state.successors.suffix(Self.lockSuccessorsMax - 1) + [own]
+      let holders = [state.holder] + state.successorLockHolders
+      if !own.isEmpty, !state.successorLockHolders.contains(own) {
+        state.successorLockHolders = state.successorLockHolders.suffix(Self.lockSuccessorsMax - 1) + [own]
       }
       return holders
     }
@@ -572,7 +572,7 @@ public final class OpenFile: Sendable {
     }
     // A call that waits would block a place in the shared stream, so send it separately.
     let outcome = try await self.ask(
-      request, timeout: wait + (self.client.timeout ?? .seconds(30)), goesAlone: request.waitMs > 0)
+      request, timeout: wait + (self.client.timeout ?? .seconds(30)), usesSeparateCall: request.waitMs > 0)
     guard case .locked(let response) = outcome else { throw BlocktreeError.malformedAnswer("result") }
     self.state.withLock { state in
       // A new lock is granted only after all lost locks were released.
@@ -641,8 +641,8 @@ public final class OpenFile: Sendable {
   /// Returns when the locks are lost, the file is lost or closed, or the task is cancelled.
   private func waitForLoss() async {
     let number = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
@@ -929,7 +929,7 @@ extension Client {
     let asked = ContinuousClock.now
     // If the process may not be the leader, send a separate call, because a stream to it might not be used again.
     let outcome = try await self.core.shared.fileOperationStreams.perform(
-      request, over: connection, options, goesAlone: !cluster.hasCurrentProcessServed)
+      request, over: connection, options, usesSeparateCall: !cluster.hasCurrentProcessServed)
     guard case .opened(let response) = outcome else { throw BlocktreeError.malformedAnswer("result") }
     return try OpenFile(response, askedAt: asked, over: connection, of: cluster, self)
   }

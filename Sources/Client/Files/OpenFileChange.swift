@@ -6,13 +6,13 @@ private import Synchronization
 /// A change to an open file. It can be sent any number of times and is made once, even through another open file after
 /// the first one was lost with its process.
 package final class OpenFileChange: Sendable {
-  private let number = Mutex<Blocktree_V1_OperationId?>(nil)
+  private let storedID = Mutex<Blocktree_V1_OperationId?>(nil)
 
   package init() {}
 
   /// The operation id that the cluster knows the change by; nil until it is first sent.
   var id: Blocktree_V1_OperationId? {
-    get { self.number.withLock { $0 } }
-    set { self.number.withLock { $0 = newValue } }
+    get { self.storedID.withLock { $0 } }
+    set { self.storedID.withLock { $0 = newValue } }
   }
 }

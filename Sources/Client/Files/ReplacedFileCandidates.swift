@@ -11,21 +11,21 @@ package struct ReplacedFileCandidates<Place: Hashable & Sendable>: Sendable {
   package static var replacementWindow: Duration { .seconds(15) }
   private static var countMax: Int { 4_096 }
 
-  private var files: [Place: (info: FileInfo, end: Instant)] = [:]
+  private var files: [Place: (info: FileInfo, expiry: Instant)] = [:]
 
   package init() {}
 
   /// Remembers a file that has lost its name. Ignores everything except regular files.
   package mutating func add(_ info: FileInfo, at place: Place, now: Instant) {
     guard info.type == .file else { return }
-    if self.files.count >= Self.countMax { self.files = self.files.filter { $0.value.end > now } }
+    if self.files.count >= Self.countMax { self.files = self.files.filter { $0.value.expiry > now } }
     if self.files.count < Self.countMax { self.files[place] = (info, now + Self.replacementWindow) }
   }
 
   /// Removes and returns the file that had this name a moment ago. Call this when another file gets the name.
   package mutating func take(_ place: Place, now: Instant) -> FileInfo? {
     if self.files.isEmpty { return nil }
-    guard let former = self.files.removeValue(forKey: place), now < former.end else { return nil }
+    guard let former = self.files.removeValue(forKey: place), now < former.expiry else { return nil }
     return former.info
   }
 }

@@ -23,7 +23,7 @@ package struct InvitationJoiner: Sendable {
     /// The path of the process that relays the messages.
     let meetingPoint: TreePath
     /// The address of this machine on its connection to the meeting point.
-    package let ownHost: String?
+    package let localHostAddress: String?
   }
 
   private static let nonceByteCount = 32
@@ -61,9 +61,9 @@ package struct InvitationJoiner: Sendable {
       let root = try? RootCertificate(der: Array(shown.rootCertificate)),
       let path = try? TreePath(parsing: shown.path), let meetingPoint = try? TreePath(parsing: shown.meetingPoint)
     else { throw InvitationError.unproved(self.address) }
-    let ownHost = try await self.withConnection(root, meetingPoint) { $0.localAddress?.host }
+    let localHostAddress = try await self.withConnection(root, meetingPoint) { $0.localAddress?.host }
     return Introduction(
-      root: root, path: path, isProcess: shown.isProcess, meetingPoint: meetingPoint, ownHost: ownHost)
+      root: root, path: path, isProcess: shown.isProcess, meetingPoint: meetingPoint, localHostAddress: localHostAddress)
   }
 
   /// Requests the credential. After a lost answer, this can be called again with the same keys.

@@ -69,7 +69,7 @@ extension Client {
           descriptor, to: path, writeMode, mode: mode, modified: kept?.modified, options, nil)
       }
     } catch {
-      await uploaded.reopenFormerFile(at: path, self)
+      await uploaded.restoreFormerPermissions(at: path, self)
       throw (error as? BlocktreeError)?.replacingPath(source) ?? error
     }
     info = try await uploaded.complete(info, at: path, modified: kept?.modified, self)

@@ -18,7 +18,7 @@ struct DataWithTrailingHole: Sendable {
 /// Reads a local file ahead on another thread, so that disk and network work at the same time. Buffers at most two
 /// batches of 1 MiB. Does not read holes.
 struct LocalFileSource {
-  private static let batchPieces = 8
+  private static let piecesPerBatch = 8
 
   private let descriptor: LocalDescriptor
   private let completionEventLoop: any EventLoop
@@ -50,7 +50,7 @@ struct LocalFileSource {
     return NIOThreadPool.singleton.runIfActive(eventLoop: self.completionEventLoop) {
       var batch: [DataWithTrailingHole] = []
       guard var offset = start else {
-        while batch.count < Self.batchPieces {
+        while batch.count < Self.piecesPerBatch {
           let data = try LocalFile.read(descriptor.value, count: FileWriter.messageByteCount)
           if !data.isEmpty { batch.append(DataWithTrailingHole(data: data)) }
           // Deliver data from a pipe at once, without waiting for more.
@@ -59,7 +59,7 @@ struct LocalFileSource {
         return batch
       }
       var extent = offset..<offset
-      while batch.count < Self.batchPieces {
+      while batch.count < Self.piecesPerBatch {
         if offset >= extent.upperBound { extent = LocalFile.nextDataRangeOrEnd(descriptor.value, from: offset) }
         if extent.lowerBound > offset {
           let zeros = UInt64(extent.lowerBound - offset)

@@ -8,7 +8,7 @@
 /// every name is restored exactly.
 package enum LocalNameEncoding {
   /// The character for the byte 0x80.
-  private static let firstRaw: UInt32 = 0xEF80
+  private static let firstRawByteScalar: UInt32 = 0xEF80
 
   /// The domain's name for a local name. ASCII and nearly all UTF-8 names do not change.
   package static func stored(_ bytes: some Collection<UInt8>) -> String {
@@ -21,10 +21,10 @@ package enum LocalNameEncoding {
         return String(stored)
       case .error:
         // Convert the whole name again, so that valid characters between two errors are kept.
-        return Self.storedByParts(Array(bytes))
+        return Self.escapingRawBytes(Array(bytes))
       case .valid(let encoded):
         let scalar = Unicode.UTF8.decode(encoded)
-        if Self.isRaw(scalar) { return Self.storedByParts(Array(bytes)) }
+        if Self.isRaw(scalar) { return Self.escapingRawBytes(Array(bytes)) }
         stored.append(scalar)
       }
     }
@@ -38,7 +38,7 @@ package enum LocalNameEncoding {
     var bytes: [UInt8] = []
     for scalar in stored.unicodeScalars {
       if Self.isRaw(scalar) {
-        bytes.append(0x80 | UInt8(truncatingIfNeeded: scalar.value - Self.firstRaw))
+        bytes.append(0x80 | UInt8(truncatingIfNeeded: scalar.value - Self.firstRawByteScalar))
       } else {
         bytes.append(contentsOf: UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter)
       }
@@ -54,12 +54,12 @@ package enum LocalNameEncoding {
 
   /// The byte that a character represents; nil for ordinary characters.
   package static func rawByte(_ scalar: Unicode.Scalar) -> UInt8? {
-    self.isRaw(scalar) ? 0x80 | UInt8(truncatingIfNeeded: scalar.value - self.firstRaw) : nil
+    self.isRaw(scalar) ? 0x80 | UInt8(truncatingIfNeeded: scalar.value - self.firstRawByteScalar) : nil
   }
 
   private static func isRaw(_ scalar: Unicode.Scalar) -> Bool { (0xEF80...0xEFFF).contains(scalar.value) }
 
-  private static func storedByParts(_ bytes: [UInt8]) -> String {
+  private static func escapingRawBytes(_ bytes: [UInt8]) -> String {
     var stored = String.UnicodeScalarView()
     var position = 0
     while position < bytes.count {
@@ -68,7 +68,7 @@ package enum LocalNameEncoding {
         position += count
       } else {
         // The byte is at least 0x80, because ASCII is always valid.
-        if let raw = Unicode.Scalar(Self.firstRaw + UInt32(bytes[position] & 0x7F)) { stored.append(raw) }
+        if let raw = Unicode.Scalar(Self.firstRawByteScalar + UInt32(bytes[position] & 0x7F)) { stored.append(raw) }
         position += 1
       }
     }

@@ -20,7 +20,7 @@ package final class OverwriteProtectedFiles: Sendable {
   func requireFirstWrite(_ path: String, _ write: () throws -> Void) throws {
     try self.written.withLock { written in
       if let present = Self.identity(path), let former = written[present] {
-        throw BlocktreeError.justWritten(path, former)
+        throw BlocktreeError.wouldOverwriteOwnCopy(path, former)
       }
       try write()
       if let taken = Self.identity(path) { written[taken] = path }
@@ -44,7 +44,7 @@ package final class OverwriteProtectedFiles: Sendable {
       let isNew = try LocalFile.makeDirectory(path)
       let identity = try LocalFile.describe(path).identity
       if !isNew, let former = written[identity], !former.utf8.elementsEqual(path.utf8) {
-        throw BlocktreeError.justWritten(path, former)
+        throw BlocktreeError.wouldOverwriteOwnCopy(path, former)
       }
       written[identity] = path
       return isNew
@@ -53,7 +53,7 @@ package final class OverwriteProtectedFiles: Sendable {
 }
 
 extension BlocktreeError {
-  fileprivate static func justWritten(_ path: String, _ former: String) -> BlocktreeError {
+  fileprivate static func wouldOverwriteOwnCopy(_ path: String, _ former: String) -> BlocktreeError {
     let isSame = path.utf8.elementsEqual(former.utf8)
     return BlocktreeError(
       code: .alreadyExists, reason: .localFile,

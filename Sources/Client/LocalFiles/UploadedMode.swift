@@ -13,7 +13,7 @@ package struct UploadedMode: Sendable {
   package let initialMode: FileMode
   private let setsModeAfterWrite: Bool
   /// An existing file that lost permissions, before and after that.
-  private var closedFile: (former: FileInfo, closed: FileInfo)?
+  private var restrictedFile: (former: FileInfo, closed: FileInfo)?
 
   /// Removes permissions of an existing file that would make the new content readable too early.
   ///
@@ -43,13 +43,13 @@ package struct UploadedMode: Sendable {
     guard isKept, closed != present.mode else { return }
     let info = try await operations.setAttributes(
       path, AttributeChanges(mode: closed, group: present.changes(toMode: mode).group), followsLink: followsLink)
-    self.closedFile = (present, info)
+    self.restrictedFile = (present, info)
   }
 
   /// Gives an existing file back the permissions that `init` removed, unless they were changed meanwhile. Ignores
   /// errors. Call this if the upload has failed.
-  package func reopenFormerFile(at path: String, _ operations: some FileOperations) async {
-    guard let (former, closed) = self.closedFile, let path = try? TreePath(parsing: operations.treePath(path)) else {
+  package func restoreFormerPermissions(at path: String, _ operations: some FileOperations) async {
+    guard let (former, closed) = self.restrictedFile, let path = try? TreePath(parsing: operations.treePath(path)) else {
       return
     }
     // Processes of earlier releases ignore the id. They must not find the new file by the path.
@@ -74,7 +74,7 @@ package struct UploadedMode: Sendable {
     _ written: FileInfo, at path: String, modified: Timestamp?, _ operations: some FileOperations
   ) async throws -> FileInfo {
     // The replaced file may have other names, which keep its content.
-    if let former = self.closedFile?.former, former.linkCount > 1 { await self.reopenFormerFile(at: path, operations) }
+    if let former = self.restrictedFile?.former, former.linkCount > 1 { await self.restoreFormerPermissions(at: path, operations) }
     guard self.setsModeAfterWrite else { return written }
     var missing = written.changes(toMode: self.localMode)
     if missing.mode == written.mode, missing.group == nil { return written }

@@ -329,7 +329,7 @@ extension Client {
     } catch {
       await handlers.finish()
       // Handle the waiting messages before leaving: their senders were told that they were received.
-      await handlers.handleRest()
+      await handlers.handleRemainingMessages()
       throw error
     }
   }

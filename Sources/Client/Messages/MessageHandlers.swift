@@ -124,7 +124,7 @@ final class MessageHandlers: Sendable {
   }
 
   /// Handles the messages that are still in the inbox, even if the caller is cancelled. Call this last.
-  func handleRest() async {
+  func handleRemainingMessages() async {
     self.inbox.finish()
     self.begin(Outbox(countMax: 1))
     for task in self.state.withLock({ $0.tasks.values.map(\.task) }) { await task.value }

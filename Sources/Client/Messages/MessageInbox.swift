@@ -35,13 +35,13 @@ final class MessageInbox: Sendable {
     /// Whether a handler was woken, and has not looked for a message yet.
     var isWaking = false
 
-    var canBeTaken: Bool { !self.messages.isEmpty && (self.phase == .open || self.phase == .draining) }
+    var hasDeliverableMessage: Bool { !self.messages.isEmpty && (self.phase == .open || self.phase == .draining) }
     var isOver: Bool { self.phase == .ended || self.phase == .draining && self.messages.isEmpty }
 
     /// The handler to wake, if a message can be taken. Any handler may be busy for long, so while messages wait, one
     /// woken handler is always about to look. It wakes the next one. This avoids waking a handler for each message.
     mutating func wake() -> CheckedContinuation<Void, Never>? {
-      guard self.canBeTaken, !self.isWaking, let taker = self.waitingHandlers.popLast() else { return nil }
+      guard self.hasDeliverableMessage, !self.isWaking, let taker = self.waitingHandlers.popLast() else { return nil }
       self.isWaking = true
       return taker
     }
@@ -52,7 +52,7 @@ final class MessageInbox: Sendable {
     }
 
     mutating func take() -> FastMessage? {
-      guard self.canBeTaken, let message = self.messages.popFirst() else { return nil }
+      guard self.hasDeliverableMessage, let message = self.messages.popFirst() else { return nil }
       if message.call == 0 { self.sendByteCount -= MessageInbox.byteCount(of: message) }
       return message
     }
@@ -151,7 +151,7 @@ final class MessageInbox: Sendable {
       if isOver { return nil }
       await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
         let waits = self.state.withLock { state in
-          guard !state.canBeTaken, !state.isOver else { return false }
+          guard !state.hasDeliverableMessage, !state.isOver else { return false }
           state.waitingHandlers.append(continuation)
           return true
         }

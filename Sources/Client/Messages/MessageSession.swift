@@ -37,7 +37,7 @@ public final class MessageSession: Sendable {
     /// Cached streams by service.
     private(set) var serviceStreams: [TargetService: ServiceStream] = [:]
     /// The stream that was found last. Most messages go to the same service as the previous one.
-    private var recent: (destination: TargetService, place: ServiceStream)?
+    private var lastUsedStream: (destination: TargetService, place: ServiceStream)?
     /// The streams that accept new services, by connection.
     var openStreams: [ObjectIdentifier: MessageStream] = [:]
     /// All streams that have not ended, including those with the maximum number of services.
@@ -45,9 +45,9 @@ public final class MessageSession: Sendable {
     var isClosed = false
 
     mutating func serviceStream(of destination: TargetService) -> ServiceStream? {
-      if let recent = self.recent, recent.destination == destination { return recent.place }
-      self.recent = self.serviceStreams[destination].map { (destination, $0) }
-      return self.recent?.place
+      if let lastUsedStream = self.lastUsedStream, lastUsedStream.destination == destination { return lastUsedStream.place }
+      self.lastUsedStream = self.serviceStreams[destination].map { (destination, $0) }
+      return self.lastUsedStream?.place
     }
 
     mutating func remember(_ place: ServiceStream, of destination: TargetService) {
@@ -55,17 +55,17 @@ public final class MessageSession: Sendable {
         self.serviceStreams[any.key] = nil
       }
       self.serviceStreams[destination] = place
-      self.recent = nil
+      self.lastUsedStream = nil
     }
 
     mutating func forget(_ stream: MessageStream) {
       self.serviceStreams = self.serviceStreams.filter { $0.value.stream !== stream }
-      self.recent = nil
+      self.lastUsedStream = nil
     }
 
     mutating func forget(_ destination: TargetService, at stream: MessageStream) {
       if self.serviceStreams[destination]?.stream === stream { self.serviceStreams[destination] = nil }
-      self.recent = nil
+      self.lastUsedStream = nil
     }
   }
 

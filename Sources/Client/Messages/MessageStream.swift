@@ -145,7 +145,7 @@ final class MessageStream: Sendable {
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { (waiter: Waiter) in
         let own = self.add(PendingMessage(.waiting(waiter), operation), operation, at: serviceNumber)
-        if let own { id.store(own, ordering: .releasing) } else { waiter.resume(throwing: Self.broken) }
+        if let own { id.store(own, ordering: .releasing) } else { waiter.resume(throwing: Self.streamEndedError) }
         if Task.isCancelled { self.abandon(id.load(ordering: .acquiring)) }
       }
     } onCancel: {
@@ -178,17 +178,17 @@ final class MessageStream: Sendable {
     }
   }
 
-  private static var broken: BlocktreeError {
+  private static var streamEndedError: BlocktreeError {
     BlocktreeError(code: .unavailable, reason: .peerUnreachable, message: "the stream has ended", retry: .elsewhere)
   }
 
   private func abandon(_ id: UInt64) { self.finish(id, .failure(CancellationError())) }
 
   private func finish(_ id: UInt64, _ result: Result<MessagePayload?, any Error>) {
-    if let sender = self.state.withLock({ $0.removeOutcomeRecipient(id) }) { self.tell(sender, result) }
+    if let sender = self.state.withLock({ $0.removeOutcomeRecipient(id) }) { self.deliverOutcome(sender, result) }
   }
 
-  private func tell(_ sender: OutcomeRecipient, _ result: Result<MessagePayload?, any Error>) {
+  private func deliverOutcome(_ sender: OutcomeRecipient, _ result: Result<MessagePayload?, any Error>) {
     switch (sender, result) {
     case (.waiting(let waiter), _): waiter.resume(with: result)
     case (.posted(let message), .success): self.posted.recordOutcome(count: 1, byteCount: message.memoryByteCount)
@@ -205,7 +205,7 @@ final class MessageStream: Sendable {
       group.addTask { await self.watchDeadlines() }
       do {
         try await self.connection.onEventLoop { try await self.exchange() }
-        self.end(Self.broken)
+        self.end(Self.streamEndedError)
       } catch {
         self.end((try? BlocktreeError(thrown: error)) ?? .closed)
       }
@@ -227,7 +227,7 @@ final class MessageStream: Sendable {
     private let stream: MessageStream
     private let port: StreamPort
     /// Number of services that the process has been told about.
-    private var knownCount = 0
+    private var announcedServiceCount = 0
 
     init(_ stream: MessageStream, _ port: StreamPort) {
       self.stream = stream
@@ -241,10 +241,10 @@ final class MessageStream: Sendable {
       var request = FastMessageSessionRequest()
       request.messages.reserveCapacity(batch.count)
       // Ask for the results of sends only once, with the first message.
-      request.acceptsResultsOfSends = self.knownCount == 0
+      request.acceptsResultsOfSends = self.announcedServiceCount == 0
       let now = ContinuousClock.now
       for outgoing in batch {
-        if outgoing.number > self.knownCount { self.announceNewServices(in: &request) }
+        if outgoing.number > self.announcedServiceCount { self.announceNewServices(in: &request) }
         var message = FastMessageSessionRequest.Message()
         message.id = outgoing.id
         message.address = outgoing.number
@@ -258,11 +258,11 @@ final class MessageStream: Sendable {
     }
 
     private func announceNewServices(in request: inout FastMessageSessionRequest) {
-      for address in self.stream.state.withLock({ $0.addresses[self.knownCount...] }) {
-        self.knownCount += 1
+      for address in self.stream.state.withLock({ $0.addresses[self.announcedServiceCount...] }) {
+        self.announcedServiceCount += 1
         request.newDestinations.append(
           .with {
-            $0.number = UInt32(self.knownCount)
+            $0.number = UInt32(self.announcedServiceCount)
             $0.scope = address.scope
             $0.service = address.service
           })
@@ -275,7 +275,7 @@ final class MessageStream: Sendable {
       }
     }
 
-    func receivedAll() { self.port.finishReceiver() }
+    func peerFinishedSending() { self.port.finishReceiver() }
     func becameWritable() { self.stream.outbox.becameWritable() }
   }
 
@@ -294,8 +294,8 @@ final class MessageStream: Sendable {
     }
     guard let sender else { return }
     switch outcome {
-    case .payload(let payload): self.tell(sender, .success(isCall ? MessagePayload(payload) : nil))
-    case .failure(let failure): self.tell(sender, .failure(BlocktreeError(failure)))
+    case .payload(let payload): self.deliverOutcome(sender, .success(isCall ? MessagePayload(payload) : nil))
+    case .failure(let failure): self.deliverOutcome(sender, .failure(BlocktreeError(failure)))
     }
   }
 
@@ -326,7 +326,7 @@ final class MessageStream: Sendable {
       return Array(state.calls.values) + state.oneWayMessages.compactMap(\.entry)
     }
     self.outbox.end()
-    for entry in entries { self.tell(entry.sender, .failure(error)) }
+    for entry in entries { self.deliverOutcome(entry.sender, .failure(error)) }
   }
 
   private func watchDeadlines() async {

@@ -29,7 +29,7 @@ final class PostedMessageLimiter: Sendable {
 
   private struct Waiter {
     let id: UInt64
-    let goal: WaitCondition
+    let condition: WaitCondition
     let continuation: CheckedContinuation<Void, Never>
   }
 
@@ -41,7 +41,7 @@ final class PostedMessageLimiter: Sendable {
     /// The first error that ``PostedMessageLimiter/flush()`` has not thrown yet.
     var failure: BlocktreeError?
     var waiters: [Waiter] = []
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
 
     /// Whether new messages must wait. They also wait while messages are being sent again.
     var isFull: Bool {
@@ -49,8 +49,8 @@ final class PostedMessageLimiter: Sendable {
         || self.byteCount >= PostedMessageLimiter.byteCountMax
     }
 
-    func isMet(_ goal: WaitCondition) -> Bool {
-      switch goal {
+    func isMet(_ condition: WaitCondition) -> Bool {
+      switch condition {
       case .room: !self.isFull
       case .end: self.count == 0
       }
@@ -59,8 +59,8 @@ final class PostedMessageLimiter: Sendable {
     mutating func removeReadyWaiters() -> [Waiter] {
       guard !self.waiters.isEmpty else { return [] }
       let all = self.waiters
-      self.waiters = all.filter { !self.isMet($0.goal) }
-      return self.waiters.count == all.count ? [] : all.filter { self.isMet($0.goal) }
+      self.waiters = all.filter { !self.isMet($0.condition) }
+      return self.waiters.count == all.count ? [] : all.filter { self.isMet($0.condition) }
     }
   }
 
@@ -113,16 +113,16 @@ final class PostedMessageLimiter: Sendable {
     if let failure = self.state.withLock({ $0.failure.take() }) { throw failure }
   }
 
-  private func wait(for goal: WaitCondition) async throws {
+  private func wait(for condition: WaitCondition) async throws {
     let id = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
         let waits = self.state.withLock { state in
-          guard !state.isMet(goal), !Task.isCancelled else { return false }
-          state.waiters.append(Waiter(id: id, goal: goal, continuation: continuation))
+          guard !state.isMet(condition), !Task.isCancelled else { return false }
+          state.waiters.append(Waiter(id: id, condition: condition, continuation: continuation))
           return true
         }
         if !waits { continuation.resume() }

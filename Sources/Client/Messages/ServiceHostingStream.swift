@@ -57,7 +57,7 @@ final class ServiceHostingStream: StreamReceiver {
     }
   }
 
-  func receivedAll() { self.port.finishReceiver() }
+  func peerFinishedSending() { self.port.finishReceiver() }
 
   // MARK: Confirmations
 

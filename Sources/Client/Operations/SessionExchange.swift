@@ -15,7 +15,7 @@ extension SessionOperation {
     _ stream: OperationStream<Self, Outcome>, over connection: NodeConnection,
     answered: @escaping @Sendable (UInt64, Outcome) -> Bool
   ) async throws {
-    defer { stream.setReceiver(nil) }
+    defer { stream.setWakeSignal(nil) }
     try await connection.makeDirectCall(self.method) { SessionStreamHandler(stream, answered, $0) }
   }
 
@@ -48,7 +48,7 @@ private final class SessionStreamHandler<Operation: SessionOperation>: StreamRec
     if self.wakeSignalOnceStarted == nil {
       let wakeSignal = WakeSignal(self.port) { [weak self] in self?.send() }
       self.wakeSignalOnceStarted = wakeSignal
-      self.stream.setReceiver(wakeSignal)
+      self.stream.setWakeSignal(wakeSignal)
     }
     self.send()
   }
@@ -74,5 +74,5 @@ private final class SessionStreamHandler<Operation: SessionOperation>: StreamRec
     }
   }
 
-  func receivedAll() { self.port.finishReceiver() }
+  func peerFinishedSending() { self.port.finishReceiver() }
 }

@@ -54,7 +54,7 @@ final class SharedFileOperationStream: Sendable {
   /// Opens the stream, and serves it until it ends.
   func run() async {
     await self.stream.run(
-      lateAnswer: { BlocktreeError.deadlineExceeded }, transferProgress: { self.connection.transferProgress }
+      makeTimeoutError: { BlocktreeError.deadlineExceeded }, transferProgress: { self.connection.transferProgress }
     ) {
       let error = await self.exchange()
       self.stream.end { End(error: error, wasSent: $0) }

@@ -11,7 +11,7 @@ final class SharedFileOperationStreams: Sendable {
     /// The latest stream, which may have ended.
     let stream: SharedFileOperationStream
     /// Whether the process runs a release that accepts operations on open files only as separate calls.
-    var takesCallsOnly = false
+    var requiresSeparateCalls = false
   }
 
   private struct State {
@@ -60,11 +60,11 @@ final class SharedFileOperationStreams: Sendable {
   /// Sends a message to the process at the other end of a connection: over the shared stream, or as a separate call if
   /// it is large, may take long, or the process does not support the stream.
   ///
-  /// - Parameter goesAlone: whether to use a separate call, because the operation may take long.
+  /// - Parameter usesSeparateCall: whether to use a separate call, because the operation may take long.
   func perform(
-    _ message: some OpenFileMessage, over connection: NodeConnection, _ options: CallOptions, goesAlone: Bool = false
+    _ message: some OpenFileMessage, over connection: NodeConnection, _ options: CallOptions, usesSeparateCall: Bool = false
   ) async throws -> FileMessage.Outcome {
-    if !goesAlone, !Self.isLarge(message.transferByteCount) {
+    if !usesSeparateCall, !Self.isLarge(message.transferByteCount) {
       let deadline = options.timeout.map { AwakeInstant.now + $0 }
       if let outcome = try await self.performInStream(message, over: connection, deadline) { return outcome }
     }
@@ -80,8 +80,8 @@ final class SharedFileOperationStreams: Sendable {
       do {
         let outcome = try await stream.perform(message, deadline: deadline)
         guard let failure = SharedFileOperationStream.Operation.failure(outcome) else { return outcome }
-        guard failure.isOfUnknownOperation else { throw failure }
-        self.state.withLock { $0.connectionStreams[ObjectIdentifier(connection)]?.takesCallsOnly = true }
+        guard failure.isUnknownSessionOperation else { throw failure }
+        self.state.withLock { $0.connectionStreams[ObjectIdentifier(connection)]?.requiresSeparateCalls = true }
         return nil
       } catch let end as SharedFileOperationStream.End {
         streamsLeft -= 1
@@ -98,7 +98,7 @@ final class SharedFileOperationStreams: Sendable {
     let (stream, isNew, isClosed) = self.state.withLock { state -> (SharedFileOperationStream?, Bool, Bool) in
       if state.isClosed { return (nil, false, true) }
       if let place = state.connectionStreams[id] {
-        if place.takesCallsOnly { return (nil, false, false) }
+        if place.requiresSeparateCalls { return (nil, false, false) }
         if !place.stream.isOver { return (place.stream, false, false) }
       } else {
         state.connectionStreams = state.connectionStreams.filter {
@@ -121,7 +121,7 @@ final class SharedFileOperationStreams: Sendable {
 
 extension BlocktreeError {
   /// Whether the process runs a release that does not know this session operation. Nothing was done.
-  fileprivate var isOfUnknownOperation: Bool {
+  fileprivate var isUnknownSessionOperation: Bool {
     self.reason == .invalidRequest && self.metadata["field"] == "operation"
   }
 }

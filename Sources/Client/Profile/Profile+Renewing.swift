@@ -79,14 +79,14 @@ extension Profile {
         key: authority.keys.signing, chain: authority.chain, root: root, at: now),
       let renewed = try? issuer.renew(chain, at: now),
       let credential = try? verifier.verify(renewed, at: now),
-      isTooEarly || credential.notAfter > former.notAfter + Self.renewalGainMin
+      isTooEarly || credential.notAfter > former.notAfter + Self.validityExtensionMin
     else { return nil }
     try? self.replaceCredential(in: directory, with: renewed)
     return credential
   }
 
   /// Minimum gain of a renewal in seconds. Otherwise every use near the end of the authority would issue a certificate.
-  private static let renewalGainMin: TimeInterval = 86_400
+  private static let validityExtensionMin: TimeInterval = 86_400
 
   // MARK: Reminding
 

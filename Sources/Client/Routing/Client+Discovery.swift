@@ -124,7 +124,7 @@ extension Client {
       found = try await self.ask(&query, &search)
     }
     var steps = query.steps
-    var lifetime = query.emptyLifetime
+    var lifetime = query.emptyResultLifetime
     if kind == .nearest, found.processes.isEmpty, let nearest = query.nearestAbove, let directory = nearest.directory {
       steps.append(FindStep(directory: query.asked, process: nil, event: .fallback(to: directory)))
       found = nearest
@@ -136,7 +136,7 @@ extension Client {
       guard isInScope else { throw BlocktreeError.malformedAnswer("directory") }
     }
     var learned: (MatchingProcesses, top: TreePath)?
-    if query.isOnTheWay, let top = query.top { learned = MatchingProcesses(found, within: lifetime).map { ($0, top) } }
+    if query.allAnswersCameFromScopeOrAbove, let top = query.top { learned = MatchingProcesses(found, within: lifetime).map { ($0, top) } }
     return ProcessSearchCache.Answer(result: FindResult(found: found, steps: steps), learned: learned)
   }
 
@@ -155,12 +155,12 @@ extension Client {
     /// The highest directory whose processes have answered.
     var top: TreePath?
     /// Whether all answers came from directories at or above the scope. Other results are not cached.
-    var isOnTheWay = true
+    var allAnswersCameFromScopeOrAbove = true
     /// How long an empty result may be cached.
-    var emptyLifetime: Duration?
+    var emptyResultLifetime: Duration?
 
     mutating func answered(by directory: TreePath, at scope: TreePath) {
-      guard directory.isSameOrAncestor(of: scope) else { return self.isOnTheWay = false }
+      guard directory.isSameOrAncestor(of: scope) else { return self.allAnswersCameFromScopeOrAbove = false }
       self.top = self.top.map { $0.depth < directory.depth ? $0 : directory } ?? directory
     }
 
@@ -190,16 +190,16 @@ extension Client {
       case .found(let answer):
         let found = try FoundProcesses(answer)
         // Ignore processes in directories above that of the answering process, which cannot know them.
-        let isBelievable = query.kind == .contained || found.isBelievable(from: attempt.cluster.home)
+        let isCredible = query.kind == .contained || found.isCredible(from: attempt.cluster.home)
         query.answered(by: attempt.cluster.home, at: scope)
-        if found.processes.isEmpty || !isBelievable {
-          query.emptyLifetime = min(found.lifetime, query.emptyLifetime ?? found.lifetime)
+        if found.processes.isEmpty || !isCredible {
+          query.emptyResultLifetime = min(found.lifetime, query.emptyResultLifetime ?? found.lifetime)
         }
-        return isBelievable ? found : found.withoutProcesses
+        return isCredible ? found : found.withoutProcesses
       case .redirect(let redirect):
         if query.kind == .nearest, redirect.hasNearestAbove {
           let nearest = try FoundProcesses(redirect.nearestAbove)
-          if nearest.isBelievable(from: attempt.cluster.home) {
+          if nearest.isCredible(from: attempt.cluster.home) {
             query.nearestAbove = nearest
             query.answered(by: attempt.cluster.home, at: scope)
           }
@@ -294,7 +294,7 @@ extension FoundProcess {
 
 extension FoundProcesses {
   /// Whether processes of this directory can know the result: it concerns their directory, a deeper one, or none.
-  fileprivate func isBelievable(from answering: TreePath) -> Bool {
+  fileprivate func isCredible(from answering: TreePath) -> Bool {
     guard let directory = self.directory.flatMap({ try? TreePath(parsing: $0) }) else { return true }
     return answering.isSameOrAncestor(of: directory)
   }

@@ -115,7 +115,7 @@ extension ClientRouter {
           continue
         }
         if now.clusterCallState.canRetryWithNewID {
-          if error.reason == .operationTooOld, overtakenCount < Self.overtakenCountMax {
+          if error.reason == .operationTooOld, overtakenCount < Self.operationTooOldRetriesMax {
             overtakenCount += 1
             continue
           }
@@ -131,7 +131,7 @@ extension ClientRouter {
 
   /// How often an operation gets a new id because a thousand later operations were faster. That happens when a program
   /// makes many changes at the same time, and one of them has much more data than the others.
-  private static var overtakenCountMax: Int { 3 }
+  private static var operationTooOldRetriesMax: Int { 3 }
 
   /// Returns if there is another cluster to try; otherwise throws the final error.
   private func continueOrThrow(
@@ -149,10 +149,10 @@ extension ClientRouter {
     }
     if attempt.clusterCallState.isUnreachable, !mayBeDone {
       observe(.unreachable(error))
-      self.lost(step, kind)
+      self.dropUnreachableRoute(step, kind)
       if search.failed(step) { return }
     }
-    let named = search.path == search.original ? error : error.naming(search.original, insteadOf: search.path)
+    let named = search.path == search.original ? error : error.reportingPath(search.original, insteadOf: search.path)
     throw attempt.clusterCallState.isUnreachable ? named.unreachable(of: attempt.cluster.home) : named
   }
 
@@ -222,7 +222,7 @@ extension BlocktreeError {
   }
 
   /// Replaces the path in the metadata by the one that the caller gave.
-  fileprivate func naming(_ original: TreePath, insteadOf path: TreePath) -> BlocktreeError {
+  fileprivate func reportingPath(_ original: TreePath, insteadOf path: TreePath) -> BlocktreeError {
     guard self.metadata["path"] == "\(path)" else { return self }
     var metadata = self.metadata
     metadata["path"] = "\(original)"

@@ -10,7 +10,7 @@ extension ClientRouter {
   /// How often to check whether calls were answered, and whether data moves.
   private static var watchInterval: Duration { .milliseconds(500) }
   /// Shorter pauses of this program need no special handling.
-  private static var suspensionMin: Duration { .seconds(8) }
+  private static var detectedSuspensionMin: Duration { .seconds(8) }
 
   /// Detects processes that have stopped answering, because they hang or the network drops all packets. The transport's
   /// keepalive would notice that only after a long time, although other processes may be able to serve the calls.
@@ -58,7 +58,7 @@ extension ClientRouter {
   /// Finds dead connections after this program was suspended, because the machine was asleep. Processes and routers
   /// have forgotten such connections, and may silently drop their packets, so it would take long to notice otherwise.
   func watchForSleep() async {
-    await AwakeInstant.detectSuspensions(for: Self.suspensionMin) {
+    await AwakeInstant.detectSuspensions(for: Self.detectedSuspensionMin) {
       await withDiscardingTaskGroup { group in
         for connection in self.connections {
           group.addTask {
@@ -85,7 +85,7 @@ extension ClusterCaller {
   ///
   /// This part does not count as a pending call, which would cause health checks all the time. Instead, the client
   /// sends a counted health check every few seconds. So it still detects a process that has stopped answering.
-  func awaitingEvents<Result>(over connection: NodeConnection, _ body: () async throws -> Result) async throws -> Result
+  func withPeriodicHealthChecks<Result>(over connection: NodeConnection, _ body: () async throws -> Result) async throws -> Result
   {
     try await self.pendingCalls.withoutCounting {
       try await withThrowingTaskGroup(of: Void.self) { group in
@@ -103,7 +103,7 @@ extension ClusterCaller {
   }
 
   fileprivate func closeIfSilent(_ place: ClusterEndpoints.Endpoint, _ connection: NodeConnection) async {
-    if await connection.showsLife(within: Self.probeTimeout) || Task.isCancelled {
+    if await connection.respondsOrTransfersData(within: Self.probeTimeout) || Task.isCancelled {
       return await connection.closeSilentCompanion(within: Self.probeTimeout)
     }
     self.markUnresponsive(place)
@@ -113,7 +113,7 @@ extension ClusterCaller {
   /// Closes the connection to the only known address, once the process there has not answered for `timeout`.
   fileprivate func closeIfSilent(_ connection: NodeConnection, for timeout: Duration) async {
     let start = AwakeInstant.now
-    let isAlive = await connection.showsLife(within: min(timeout, Self.probeTimeout))
+    let isAlive = await connection.respondsOrTransfersData(within: min(timeout, Self.probeTimeout))
     if isAlive { await connection.closeSilentCompanion(within: min(timeout, Self.probeTimeout)) }
     if !Task.isCancelled, self.noteSilence(!isAlive, since: start) >= timeout { connection.closeAsUnresponsive() }
   }
@@ -122,7 +122,7 @@ extension ClusterCaller {
 extension NodeConnection {
   /// Whether the process answers, or enough data still moves on the connection. On a slow connection, the health check
   /// or its answer may wait behind other data.
-  fileprivate func showsLife(within patience: Duration) async -> Bool {
+  fileprivate func respondsOrTransfersData(within patience: Duration) async -> Bool {
     let former = await self.sentAndReceivedByteCountIfOpen
     if await self.isAlive(within: patience) { return true }
     guard let former, let present = await self.sentAndReceivedByteCountIfOpen else { return false }
@@ -131,7 +131,7 @@ extension NodeConnection {
 
   /// Checks the separate connection for large transfers, because it can fail alone.
   fileprivate func closeSilentCompanion(within patience: Duration) async {
-    if let companion = self.largeTransferConnection, await !companion.showsLife(within: patience), !Task.isCancelled {
+    if let companion = self.largeTransferConnection, await !companion.respondsOrTransfersData(within: patience), !Task.isCancelled {
       companion.close()
     }
   }

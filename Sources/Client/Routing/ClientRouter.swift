@@ -213,7 +213,7 @@ final class ClientRouter: Sendable {
   }
 
   /// Removes a route to a cluster that cannot be reached.
-  func lost(_ step: RouteSearch.ClusterToAsk, _ kind: RoutedService) {
+  func dropUnreachableRoute(_ step: RouteSearch.ClusterToAsk, _ kind: RoutedService) {
     self.state.withLock { $0[kind].routes.drop(step.directory) }
   }
 

@@ -23,7 +23,7 @@ package struct ClientRoutes: Sendable {
   private static let neverExpiringRouteKey: Service? = nil
 
   /// Directories from the profile, in its order.
-  private var permanent: [TreePath] = []
+  private var profileDirectories: [TreePath] = []
   private var trie: RouteTrie
   /// Whether the trie may contain entries. Clients of a single cluster save the search.
   private var hasLearned = false
@@ -32,45 +32,45 @@ package struct ClientRoutes: Sendable {
   package init(_ directories: [TreePath], seed: UInt64 = 0) {
     let limits = RouteLimits(byteCountMax: Self.byteCountMax, lifetimeMax: Redirection.lifetimeMax)
     self.trie = RouteTrie(limits: limits, seed: seed)
-    for directory in directories where !self.permanent.contains(directory) { self.permanent.append(directory) }
+    for directory in directories where !self.profileDirectories.contains(directory) { self.profileDirectories.append(directory) }
   }
 
   /// Memory used for entries from redirects, in bytes.
   package var byteCount: Int { self.trie.byteCount }
 
   /// The directory for calls that do not concern a path.
-  package var directoryForPathlessCalls: TreePath { self.permanent.first ?? .root }
+  package var directoryForPathlessCalls: TreePath { self.profileDirectories.first ?? .root }
 
   package func contains(_ directory: TreePath) -> Bool {
     // These entries never expire, so any time will do.
-    self.permanent.contains(directory)
+    self.profileDirectories.contains(directory)
       || self.trie.scopes(Self.neverExpiringRouteKey, towards: directory, now: RouteTime(nanoseconds: 0)).first
         == directory
   }
 
-  package var permanentCount: Int { self.permanent.count }
+  package var permanentCount: Int { self.profileDirectories.count }
 
-  package func isPermanent(_ directory: TreePath) -> Bool { self.permanent.contains(directory) }
+  package func isPermanent(_ directory: TreePath) -> Bool { self.profileDirectories.contains(directory) }
 
   /// The known directories at or above a path, deepest first: valid ones and expired ones.
   package func directories(above path: TreePath, _ now: Instant) -> (fresh: [TreePath], expired: [TreePath]) {
-    let permanent = self.permanent.filter { $0.isSameOrAncestor(of: path) }
-    if !self.hasLearned { return (permanent.sorted { $0.depth > $1.depth }, []) }
-    let believed = self.trie.scopes(Self.expiringRouteKey, towards: path, now: now).filter { !permanent.contains($0) }
-    let fresh = (permanent + believed).sorted { $0.depth > $1.depth }
+    let profileDirectories = self.profileDirectories.filter { $0.isSameOrAncestor(of: path) }
+    if !self.hasLearned { return (profileDirectories.sorted { $0.depth > $1.depth }, []) }
+    let believed = self.trie.scopes(Self.expiringRouteKey, towards: path, now: now).filter { !profileDirectories.contains($0) }
+    let fresh = (profileDirectories + believed).sorted { $0.depth > $1.depth }
     return (fresh, self.trie.scopes(Self.neverExpiringRouteKey, towards: path, now: now).filter { !fresh.contains($0) })
   }
 
   /// Directories from the profile that are not at or above a path, those closest to the root first: they know the
   /// clusters above them.
   package func profileDirectoriesElsewhere(than path: TreePath) -> [TreePath] {
-    let others = self.permanent.enumerated().filter { !$0.element.isSameOrAncestor(of: path) }
+    let others = self.profileDirectories.enumerated().filter { !$0.element.isSameOrAncestor(of: path) }
     return others.sorted { ($0.element.depth, $0.offset) < ($1.element.depth, $1.offset) }.map(\.element)
   }
 
   /// Notes that the directory's processes serve everything below it.
   package mutating func learn(_ directory: TreePath, for lifetime: Duration, _ now: Instant) {
-    guard !self.permanent.contains(directory) else { return }
+    guard !self.profileDirectories.contains(directory) else { return }
     self.hasLearned = true
     let mark = [KnownProcess(path: directory, addresses: [])]
     self.trie.insert(Route(processes: mark, expiry: .never), for: Self.neverExpiringRouteKey, at: directory, now: now)
@@ -89,8 +89,8 @@ package struct ClientRoutes: Sendable {
 
   /// Corrects an entry from the profile after a process has confirmed its real directory.
   package mutating func correctProfileDirectory(_ directory: TreePath, to other: TreePath) {
-    guard let index = self.permanent.firstIndex(of: directory), directory != other else { return }
-    if self.permanent.contains(other) { self.permanent.remove(at: index) } else { self.permanent[index] = other }
+    guard let index = self.profileDirectories.firstIndex(of: directory), directory != other else { return }
+    if self.profileDirectories.contains(other) { self.profileDirectories.remove(at: index) } else { self.profileDirectories[index] = other }
     self.trie.dropAll(at: other)
   }
 }

@@ -23,7 +23,7 @@ package struct ClusterEndpoints: Sendable {
   private var endpoints: [Endpoint]
   private var profileEndpointCount: Int
   /// The processes that answered at addresses for which the profile names none.
-  private var identities: [Endpoint: TreePath] = [:]
+  private var discoveredProcessPaths: [Endpoint: TreePath] = [:]
   private var unresponsiveEndpoints: Set<Endpoint> = []
   /// The address to try first: the last one that served, or the next one after a failure. Nil if none is known.
   package private(set) var current: Endpoint?
@@ -45,7 +45,7 @@ package struct ClusterEndpoints: Sendable {
   }
 
   /// The process at an address, if known.
-  package func processPath(of place: Endpoint) -> TreePath? { place.path ?? self.identities[place] }
+  package func processPath(of place: Endpoint) -> TreePath? { place.path ?? self.discoveredProcessPaths[place] }
 
   /// How long to wait for a connection to an address; nil for no limit, because no other address is known.
   ///
@@ -60,7 +60,7 @@ package struct ClusterEndpoints: Sendable {
   /// Notes a connection to this process.
   package mutating func reached(_ place: Endpoint, process: TreePath) {
     self.unresponsiveEndpoints.remove(place)
-    if place.path == nil, self.endpoints.contains(place) { self.identities[place] = process }
+    if place.path == nil, self.endpoints.contains(place) { self.discoveredProcessPaths[place] = process }
   }
 
   /// Notes that a process has answered a call, with a result or an error of its own.
@@ -161,7 +161,7 @@ package struct ClusterEndpoints: Sendable {
   private mutating func removeEndpoint(at index: Int) {
     let place = self.endpoints.remove(at: index)
     self.unresponsiveEndpoints.remove(place)
-    self.identities[place] = nil
+    self.discoveredProcessPaths[place] = nil
   }
 }
 

@@ -48,7 +48,7 @@ final class ProcessSearchCache: Sendable {
     var routeTable: RouteTable
     var table = QueryTable<Key, Waiter>(
       queryCountMax: ProcessSearchCache.concurrentSharedSearchesMax, waiterCountMax: ProcessSearchCache.waiterCountMax)
-    var lastWaiter: UInt64 = 0
+    var lastWaiterID: UInt64 = 0
   }
 
   private let now: @Sendable () -> RouteTime
@@ -105,8 +105,8 @@ final class ProcessSearchCache: Sendable {
 
   private func nextAction(_ key: Key) async throws -> NextAction {
     let id = self.state.withLock { state in
-      state.lastWaiter += 1
-      return state.lastWaiter
+      state.lastWaiterID += 1
+      return state.lastWaiterID
     }
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in

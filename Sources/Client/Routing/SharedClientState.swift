@@ -31,7 +31,7 @@ final class SharedClientState: Sendable {
   let leaseRenewer = FileLeaseRenewer()
   /// Streams for operations on open files.
   let fileOperationStreams = SharedFileOperationStreams()
-  let largeCalls: LargeCalls
+  let largeCalls: LargeCallScheduler
   /// The trace that calls belong to; nil if tracing is off.
   let trace: OutgoingTrace?
 
@@ -94,7 +94,7 @@ final class SharedClientState: Sendable {
     }
     self.pool = ConnectionPool(dialer(broker), preparing: { await certificate?.reloadIfDue() })
     self.dialer = dialer(nil)
-    self.largeCalls = LargeCalls(self.dialer)
+    self.largeCalls = LargeCallScheduler(self.dialer)
   }
 
   var isAnonymous: Bool { self.profile.caller == nil }

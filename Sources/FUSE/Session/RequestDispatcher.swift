@@ -12,7 +12,7 @@ final class RequestDispatcher: Sendable {
     /// The time of the next check for timeouts, and the scheduled task.
     var scheduledCheck: (at: NIODeadline, Scheduled<Void>)?
     var isKernelTooOld = false
-    var mapsDirectFiles = false
+    var supportsMmapWithDirectIO = false
   }
 
   let requestChannel: any Channel
@@ -58,7 +58,7 @@ final class RequestDispatcher: Sendable {
       self.requestChannel.close(promise: nil)
       return
     }
-    self.state.withLock { $0.mapsDirectFiles = agreement.features.contains(.mmapWithDirectIO) }
+    self.state.withLock { $0.supportsMmapWithDirectIO = agreement.features.contains(.mmapWithDirectIO) }
     _ = self.replyDevice.send(KernelReply(unique: unique, agreement))
   }
 
@@ -98,10 +98,10 @@ final class RequestDispatcher: Sendable {
     // This notification makes the kernel ignore the answers to earlier requests for attributes.
     case .lastKnownEntry(let entry): _ = self.replyDevice.notify(.attributes(entry.node))
     case .opened(var opened):
-      opened.options.resolveDirectIfMappable(isMappable: self.state.withLock { $0.mapsDirectFiles })
+      opened.options.resolveDirectIfMappable(isMappable: self.state.withLock { $0.supportsMmapWithDirectIO })
       reply = .opened(opened)
     case .created(let entry, var opened):
-      opened.options.resolveDirectIfMappable(isMappable: self.state.withLock { $0.mapsDirectFiles })
+      opened.options.resolveDirectIfMappable(isMappable: self.state.withLock { $0.supportsMmapWithDirectIO })
       reply = .created(entry, opened)
     default: break
     }
@@ -155,9 +155,9 @@ final class RequestDispatcher: Sendable {
 
   private func checkForCancellingSignal(_ unique: UInt64) {
     guard let thread = self.state.withLock({ $0.requests.thread(waitingFor: unique) }) else { return }
-    let isEnding = FatalSignalDetector(of: thread).hasFatalSignal
+    let isFatal = FatalSignalDetector(of: thread).hasFatalSignal
     let now = NIODeadline.now()
-    self.state.withLock { $0.requests.handleSignal(unique, isEnding: isEnding, now: now) }?.cancel()
+    self.state.withLock { $0.requests.handleSignal(unique, isFatal: isFatal, now: now) }?.cancel()
     self.scheduleTimeoutCheck()
   }
 

@@ -93,15 +93,15 @@ struct RequestsInFlight {
   /// continue, unless the signal ends the program, which cannot happen before the answer.
   ///
   /// - Returns: the task to cancel.
-  mutating func handleSignal(_ unique: UInt64, isEnding: Bool, now: NIODeadline) -> Task<Void, Never>? {
+  mutating func handleSignal(_ unique: UInt64, isFatal: Bool, now: NIODeadline) -> Task<Void, Never>? {
     guard let flight = self.requestStates[unique], !flight.isAnswered else { return nil }
-    let isCancelled = isEnding || flight.deadline == nil
+    let isCancelled = isFatal || flight.deadline == nil
     // The kernel reports only the first signal, and a later one may end the program.
     self.requestStates[unique]?.nextSignalCheck = isCancelled ? nil : now + .milliseconds(100)
     return isCancelled ? flight.task : nil
   }
 
-  /// The requests whose threads must be checked again; see ``handleSignal(_:isEnding:now:)``.
+  /// The requests whose threads must be checked again; see ``handleSignal(_:isFatal:now:)``.
   func dueSignalChecks(at now: NIODeadline) -> [UInt64] {
     self.requestStates.filter { !$0.value.isAnswered && $0.value.nextSignalCheck.map { $0 <= now } ?? false }.map(\.key)
   }

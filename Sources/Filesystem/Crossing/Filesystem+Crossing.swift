@@ -121,7 +121,7 @@ extension Filesystem {
       if let done = try? await self.commit([step]) {
         records.merge(done) { _, second in second }
       } else if let directory {
-        await self.reconcileMarkWithRetries(step.fileID, in: directory, mayCondemn: false)
+        await self.reconcileMarkWithRetries(step.fileID, in: directory, mayDeleteNameless: false)
         if let record = try? await self.newestRecord(step.fileID) { records[step.fileID] = record }
       }
     }
@@ -139,13 +139,13 @@ extension Filesystem {
   /// checks the directory before deleting the inode. If it fails, cleanup does it later.
   func cleanUpAfterFailedNaming(_ file: FileID, in directory: InodeState) async {
     guard self.pendingCrossClusterInodes.removeInodeAwaitingName(file) != nil else { return }
-    await self.reconcileMarkWithRetries(file, in: directory, mayCondemn: true)
+    await self.reconcileMarkWithRetries(file, in: directory, mayDeleteNameless: true)
   }
 
   /// Updates a marked inode to match its directory, and retries after conflicts. Ignores other errors.
-  func reconcileMarkWithRetries(_ file: FileID, in directory: InodeState, mayCondemn: Bool) async {
+  func reconcileMarkWithRetries(_ file: FileID, in directory: InodeState, mayDeleteNameless: Bool) async {
     _ = try? await self.retryingWhileNil { () throws(FilesystemError) -> ReconcileResult? in
-      let result = try await self.reconcileMark(file, in: directory, mayCondemn: mayCondemn)
+      let result = try await self.reconcileMark(file, in: directory, mayDeleteNameless: mayDeleteNameless)
       return result == .conflict ? nil : result
     }
   }
@@ -157,7 +157,7 @@ extension Filesystem {
       return true
     }
     if let directory = self.pendingCrossClusterInodes.directory(mark.directory, home: self.homeDirectory) {
-      _ = try await self.reconcileMark(record.fileID, in: directory, mayCondemn: false)
+      _ = try await self.reconcileMark(record.fileID, in: directory, mayDeleteNameless: false)
     }
     return false
   }
@@ -186,9 +186,9 @@ extension Filesystem {
   ///
   /// - Parameters:
   ///   - directory: the directory that the mark refers to.
-  ///   - mayCondemn: whether to delete a new inode without a name.
+  ///   - mayDeleteNameless: whether to delete a new inode without a name.
   func reconcileMark(
-    _ file: FileID, in directory: InodeState, mayCondemn: Bool
+    _ file: FileID, in directory: InodeState, mayDeleteNameless: Bool
   ) async throws(FilesystemError) -> ReconcileResult {
     guard let record = try await self.newestRecord(file), let mark = record.links.part.pending,
       mark.directory == directory.fileID
@@ -208,12 +208,12 @@ extension Filesystem {
       return updated == nil ? .conflict : .done
     }
     if record.links.part.count == 0, !mark.isRemovedWhileOpen {
-      guard mayCondemn else { return .waits }
+      guard mayDeleteNameless else { return .waits }
       if !mark.isCondemned {
         links.pending = mark
         links.pending?.isCondemned = true
         let condemned = try await self.commit([Edit.RecordDraft(record).changing(links, actingFor: nil)])
-        return condemned == nil ? .conflict : try await self.reconcileMark(file, in: directory, mayCondemn: true)
+        return condemned == nil ? .conflict : try await self.reconcileMark(file, in: directory, mayDeleteNameless: true)
       }
       guard try await self.makeStaleCommitsFail(directory, at: known.record.version) else { return .conflict }
     }

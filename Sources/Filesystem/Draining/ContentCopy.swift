@@ -54,7 +54,7 @@ struct ContentCopy: Sendable {
   /// - Throws: `versionGone`; `dataLoss` when the data does not match the source's record.
   mutating func copyUntilExceeding(byteCountMax: Int) async throws(FilesystemError) {
     let count = self.source.sectorCount
-    if self.nextSector == 0, self.change.tree.sectorCount > count { try await self.cut(to: count) }
+    if self.nextSector == 0, self.change.tree.sectorCount > count { try await self.shrinkCopy(to: count) }
     var byteCount = 0
     while self.nextSector < count, byteCount < byteCountMax {
       if try await self.skipLargeHole() { continue }
@@ -76,13 +76,13 @@ struct ContentCopy: Sendable {
   }
 
   /// Call this after committing `change`, with the copy's new version.
-  mutating func committed(_ version: Version) {
+  mutating func recordCommit(_ version: Version) {
     self.copyVersion = version
     self.change.blocks = Commit.Blocks()
     if self.change.tree.loadedNodeCount > 64 { self.change.tree.forgetUnchangedNodes() }
   }
 
-  private mutating func cut(to count: UInt64) async throws(FilesystemError) {
+  private mutating func shrinkCopy(to count: UInt64) async throws(FilesystemError) {
     let file = self.change.content.fileID
     if let copyVersion {
       let needed = self.change.tree.sectorsToLoad(beforeResizingTo: count)

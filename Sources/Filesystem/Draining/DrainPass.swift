@@ -27,7 +27,7 @@ struct DrainPass: Sendable {
   /// A commit of several inodes takes no further inode once its sectors and records have this size.
   private static let commitByteCountThreshold = 1 << 20
   /// Contents up to this size share commits.
-  private static let smallByteCountMax = 256 << 10
+  private static let batchedContentByteCountMax = 256 << 10
   /// Size of sectors in one commit of a large file, as for an upload.
   private static let pieceByteCountThreshold = Filesystem.Upload.bufferByteCount
 
@@ -49,10 +49,10 @@ struct DrainPass: Sendable {
   /// The staging directory and the copies of directories, with their keys. The index is the file id of the copy.
   private var statesByDirectoryCopy: [FileID: InodeState] = [:]
   /// The copies of the directories from the staging directory down to the one that this pass is copying now.
-  private var way: [FileID] = []
+  private var ancestorCopies: [FileID] = []
   /// Entries of copies whose source is no longer at the same path. They are removed at the end, because the source may
   /// only have been moved.
-  private var surplus: [(directory: InodeState, entry: DirectoryEntry)] = []
+  private var staleEntries: [(directory: InodeState, entry: DirectoryEntry)] = []
 
   /// Number of changes that this pass has made to the copies.
   private(set) var changeCount = 0
@@ -104,11 +104,11 @@ struct DrainPass: Sendable {
   /// - Throws: `drainRefused`; `contended` when another process has changed the copies.
   mutating func run(_ kind: Kind) async throws(FilesystemError) {
     self.kind = kind
-    (self.changeCount, self.byteCount, self.isIncomplete, self.way, self.surplus) = (0, 0, false, [], [])
+    (self.changeCount, self.byteCount, self.isIncomplete, self.ancestorCopies, self.staleEntries) = (0, 0, false, [], [])
     self.statesByDirectoryCopy[self.stagingDirectory.fileID] = self.stagingDirectory
     try await self.copyDirectory(self.directory, to: self.stagingDirectory)
     // Remove the deepest entries first.
-    for (directory, entry) in self.surplus.reversed() { try await self.removeStagedEntry(entry, from: directory) }
+    for (directory, entry) in self.staleEntries.reversed() { try await self.removeStagedEntry(entry, from: directory) }
   }
 
   /// Whether the last pass found all copies complete.
@@ -134,17 +134,17 @@ struct DrainPass: Sendable {
     }
     let names = Set(entries.map(\.name))
     for entry in present.sorted(by: { $0.name < $1.name }) where !names.contains(entry.name) {
-      self.surplus.append((target, entry))
+      self.staleEntries.append((target, entry))
     }
-    self.way.append(target.fileID)
-    defer { self.way.removeLast() }
+    self.ancestorCopies.append(target.fileID)
+    defer { self.ancestorCopies.removeLast() }
     for start in stride(from: 0, to: entries.count, by: Self.inodesPerReadMax) {
       try await self.throttle(bytes: 0)
       let batch = entries[start..<min(start + Self.inodesPerReadMax, entries.count)]
       let items = try await self.read(batch, of: source)
       let below = try await self.copyInodes(items, in: target)
       for (item, copy) in below {
-        guard !self.way.contains(copy.fileID) else {
+        guard !self.ancestorCopies.contains(copy.fileID) else {
           self.isIncomplete = true
           continue
         }
@@ -401,7 +401,7 @@ struct DrainPass: Sendable {
   }
 
   private func isSmall(_ content: ContentPart) -> Bool {
-    content.sectorCount <= UInt64(Self.smallByteCountMax / content.sectorSize)
+    content.sectorCount <= UInt64(Self.batchedContentByteCountMax / content.sectorSize)
   }
 
   private static func emptyInitialContent(_ content: ContentPart) -> ContentPart {
@@ -489,7 +489,7 @@ struct DrainPass: Sendable {
       try self.filesystem.drains.notifyWillCommit()
       guard let record = try await self.filesystem.commit(&edit)?[file] else { throw .contended }
       stored = record
-      copy.committed(record.version)
+      copy.recordCommit(record.version)
       self.changeCount += 1
       self.byteCount += byteCount
       self.noteProgress(of: file, byteCount: copy.isDone ? .max : UInt64(byteCount))
@@ -538,7 +538,7 @@ struct DrainPass: Sendable {
   private mutating func applyDirectoryRename(
     _ item: Item, _ copy: FileID, to target: InodeState
   ) async throws(FilesystemError) -> Bool {
-    guard !self.way.contains(copy), let parent = try await self.filesystem.newestRecord(copy)?.links.part.parents.first,
+    guard !self.ancestorCopies.contains(copy), let parent = try await self.filesystem.newestRecord(copy)?.links.part.parents.first,
       let from = self.statesByDirectoryCopy[parent]
     else {
       self.copiesBySource[item.record.fileID] = nil

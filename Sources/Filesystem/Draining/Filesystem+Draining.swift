@@ -25,9 +25,9 @@ extension Filesystem {
   private static let drainPassesAfterFreezeMax = 6
   /// Before the freeze, passes repeat while they copy more bytes than this. After a smaller pass, another one would not
   /// copy much less.
-  private static let drainRepeatByteCountMin = 4 << 20
+  private static let drainConvergedByteCountMax = 4 << 20
   /// Before the freeze, passes also repeat while they make more changes than this.
-  private static let drainRepeatChangeCountMin = 64
+  private static let drainConvergedChangeCountMax = 64
   /// How long to search for delegated subdirectories before a drain begins. The drain then begins even if the search is
   /// not complete.
   private static let nestedClusterSearchDuration = Duration.seconds(2)
@@ -251,7 +251,7 @@ extension Filesystem {
         progress.set(step: "copying (pass \(number))")
         try await self.requireNotCutOff(path)
         try await pass.run(.exceptCredentials)
-        if pass.changeCount <= Self.drainRepeatChangeCountMin, pass.byteCount <= Self.drainRepeatByteCountMin { break }
+        if pass.changeCount <= Self.drainConvergedChangeCountMax, pass.byteCount <= Self.drainConvergedByteCountMax { break }
       }
       progress.set(step: "copying the last changes")
       do throws(SectorError) { try await volume.setFreeze(.frozen, by: self.identity) } catch {

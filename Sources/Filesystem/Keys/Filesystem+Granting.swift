@@ -159,7 +159,7 @@ extension Filesystem {
   func revokeReadcaps(_ holder: TaskRecord.RevokedPrincipal, from file: FileID) async throws(FilesystemError) {
     guard let located = try await self.locateInode(file) else { return }
     let present = try await self.credentialFile(at: holder.principal)?.claims.agreementKey
-    let successor = present.flatMap { holder.isSucceeded(by: $0) ? $0 : nil }
+    let successor = present.flatMap { holder.isSuperseded(by: $0) ? $0 : nil }
     let isKept: @Sendable (Readcap) -> Bool = { !holder.has($0) }
     try await self.beginKeyEpoch(
       of: located.state, in: located.directory, located.entry?.name, keeping: isKept
@@ -211,7 +211,7 @@ extension Filesystem {
     task.stop()
     do throws(FilesystemError) { try await remove() } catch {
       // If it is unknown whether the file was removed, the task finds out.
-      if error.saysNothingWasDone, let present = try? await self.credentialFile(at: principal),
+      if error.provesNothingChanged, let present = try? await self.credentialFile(at: principal),
         file == nil || present.claims.agreementKey == file?.claims.agreementKey
       {
         try? await self.cancel(task)
@@ -245,7 +245,7 @@ extension Filesystem {
     let place: ResolvedPath
     do throws(FilesystemError) {
       place = try await self.resolvedPath(
-        of: path, for: .principal(self.identity.path), follow: false, entersLast: true, needsMember: true)
+        of: path, for: .principal(self.identity.path), follow: false, entersLastEvenIfDelegated: true, needsMember: true)
     } catch {
       switch error {
       case .notFound, .notDirectory, .permissionDenied, .redirected: return nil
@@ -482,7 +482,7 @@ extension Filesystem {
 
 extension FilesystemError {
   /// Whether the error proves that nothing was changed.
-  fileprivate var saysNothingWasDone: Bool {
+  fileprivate var provesNothingChanged: Bool {
     switch self {
     case .sector(.leadershipLost), .sector(.notServing), .sector(.unreachable), .sector(.internalFault),
       .sector(.operationTooOld), .ownerUnreachable, .taskStopped:

@@ -14,7 +14,7 @@ extension Filesystem {
     var run = RekeyRun(filesystem: self, progress: progress)
     // Resolve the path only to register the clusters on the way.
     _ = try? await self.resolvedPath(
-      of: task.path, for: .principal(self.identity.path), follow: false, entersLast: true)
+      of: task.path, for: .principal(self.identity.path), follow: false, entersLastEvenIfDelegated: true)
     if let holder = task.revokedPrincipal {
       let present = try await self.credentialFile(at: holder.principal)?.claims.agreementKey
       if let present, holder.keyID.map({ $0 == Digest32(sha256: present.x963Representation) }) ?? true {

@@ -16,7 +16,7 @@ extension Filesystem {
     /// The caller's permissions, limited to reading and writing.
     let permitted: Permission
     /// Whether the file's rules gave the caller any permission when the file was first opened; nil to check now.
-    var wasAdmitted: Bool?
+    var wasPermittedWithoutReadcap: Bool?
   }
 
   /// Finds an existing file, and the caller's permissions for it.
@@ -55,7 +55,7 @@ extension Filesystem {
       guard let known = try await self.newestVersion(inode) else { throw .notFound }
       return FoundFile(
         path: path, inode: inode, info: self.info(of: known.record, key: inode.key), permitted: proof.permitted,
-        wasAdmitted: proof.wasPermittedWithoutReadcap)
+        wasPermittedWithoutReadcap: proof.wasPermittedWithoutReadcap)
     }
   }
 
@@ -219,6 +219,6 @@ extension Filesystem {
   /// The path of a file through one of its names; nil when it has none at or below the home.
   private func path(of file: FileID) async throws(FilesystemError) -> TreePath? {
     guard let directory = try await self.newestRecord(file)?.links.part.parents.first else { return nil }
-    return try await self.presentPath(of: file, in: directory)
+    return try await self.currentPathBelowHome(of: file, in: directory)
   }
 }

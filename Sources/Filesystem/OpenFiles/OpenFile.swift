@@ -18,7 +18,7 @@ package enum OpenFileLimits {
   /// The most open files at one process.
   package static let countMax = 16_384
   /// The most open files of one principal at one process. Only the owner of the root directory may have more.
-  package static let countOfPrincipalMax = 8_192
+  package static let countPerPrincipalMax = 8_192
   /// The most files in one call.
   package static let addressesPerCallMax = 1_024
   /// The most new proofs in one response. A proof has up to 16 KiB.
@@ -66,9 +66,9 @@ final class OpenFile: Sendable {
     /// The file, with its key when it was last found.
     var inode: InodeState
     /// The time at which the file is closed without a sign of life from its owner.
-    var end: Instant
+    var leaseExpiry: Instant
     /// Nil while the file is open.
-    var closing: CloseReason?
+    var closeReason: CloseReason?
     /// The holder of the file's present or next locks. Replaced after a loss of locks.
     var holder = LockHolder.random()
     /// The holder before locks were last lost. The cluster may still have locks for it.
@@ -78,15 +78,15 @@ final class OpenFile: Sendable {
     /// The fencing token; 0 without locks.
     var token: UInt64 = 0
     /// The time from which the cluster may give the locks to others.
-    var locksEnd: Instant
+    var lockExpiry: Instant
     /// The locked ranges.
-    var held = RangeSet<UInt64>()
+    var lockedRanges = RangeSet<UInt64>()
     /// Ranges that the cluster may have locked for this holder although the caller got an error. They must be released,
     /// because renewing the other locks would keep them.
-    var unconfirmed = RangeSet<UInt64>()
+    var unconfirmedLockRanges = RangeSet<UInt64>()
     /// Ranges whose locks were lost and not released yet. Writes fail until the owner has released all of them, because
     /// it may still rely on them.
-    var lost = RangeSet<UInt64>()
+    var lostLockRanges = RangeSet<UInt64>()
     /// Incremented before and after each change of locks, so it is odd during a change.
     var changeCount = 0
     /// The credential of the last caller, if known.
@@ -120,12 +120,12 @@ final class OpenFile: Sendable {
     self.fileID = opening.fileID
     self.opening = opening
     self.permitted = found.permitted
-    self.wasPermittedWithoutReadcap = found.wasAdmitted ?? Self.admits(found.info.rules, caller.identity)
+    self.wasPermittedWithoutReadcap = found.wasPermittedWithoutReadcap ?? Self.admits(found.info.rules, caller.identity)
     (self.caller, self.principal, self.slot) = (caller.identity, caller.principal, caller.slot)
     self.owner = owner
     self.state = Mutex(
       State(
-        path: found.path, inode: found.inode, end: now + OpenFileLimits.lease, locksEnd: now,
+        path: found.path, inode: found.inode, leaseExpiry: now + OpenFileLimits.lease, lockExpiry: now,
         credential: caller.credential))
   }
 
@@ -161,21 +161,21 @@ final class OpenFile: Sendable {
 
   // MARK: Staying open
 
-  func isOpen(at now: Instant) -> Bool { self.state.withLock { $0.closing == nil && $0.end > now } }
+  func isOpen(at now: Instant) -> Bool { self.state.withLock { $0.closeReason == nil && $0.leaseExpiry > now } }
 
   /// Extends the lease after a sign of life from the owner at `lastHeard`. Does not reopen a closed file.
   func renewLease(at lastHeard: Instant, now: Instant) {
     self.state.withLock { state in
-      guard state.closing == nil, state.end > now else { return }
-      state.end = max(state.end, lastHeard + OpenFileLimits.lease)
+      guard state.closeReason == nil, state.leaseExpiry > now else { return }
+      state.leaseExpiry = max(state.leaseExpiry, lastHeard + OpenFileLimits.lease)
     }
   }
 
   /// Closes the file. Only the first call has an effect.
-  func close(_ reason: CloseReason) { self.state.withLock { $0.closing = $0.closing ?? reason } }
+  func close(_ reason: CloseReason) { self.state.withLock { $0.closeReason = $0.closeReason ?? reason } }
 
   /// The reason for closing; nil while the file is open.
-  var closeReason: CloseReason? { self.state.withLock { $0.closing } }
+  var closeReason: CloseReason? { self.state.withLock { $0.closeReason } }
 
   /// Whether the caller needs a new ``OpeningProof``. Marks it as issued, so the next call returns false.
   ///
@@ -191,10 +191,10 @@ final class OpenFile: Sendable {
   /// How long the owner can rely on the file and its locks; nil when the file is closed.
   func lease(at now: Instant) -> (lease: Duration, hasLostLocks: Bool)? {
     self.state.withLock { state in
-      guard state.closing == nil, state.end > now else { return nil }
+      guard state.closeReason == nil, state.leaseExpiry > now else { return nil }
       Self.expireLocks(&state, now)
-      let end = state.token == 0 ? state.end : min(state.end, state.locksEnd)
-      return (end - now, !state.lost.isEmpty)
+      let leaseExpiry = state.token == 0 ? state.leaseExpiry : min(state.leaseExpiry, state.lockExpiry)
+      return (leaseExpiry - now, !state.lostLockRanges.isEmpty)
     }
   }
 
@@ -210,7 +210,7 @@ final class OpenFile: Sendable {
     let (isLost, lock) = self.state.withLock { state -> (Bool, RequiredLock?) in
       Self.expireLocks(&state, now)
       return (
-        !state.lost.isEmpty,
+        !state.lostLockRanges.isEmpty,
         state.token == 0 ? nil : RequiredLock(self.fileID, holder: state.holder, token: state.token)
       )
     }
@@ -236,7 +236,7 @@ final class OpenFile: Sendable {
   func recordLockRenewal(_ renewal: RenewableLocks, askedAt moment: Instant) {
     self.state.withLock { state in
       guard state.holder == renewal.holder else { return }
-      state.locksEnd = max(state.locksEnd, moment + LockLimits.lease * OpenFileLimits.lockLeaseSafetyFactor)
+      state.lockExpiry = max(state.lockExpiry, moment + LockLimits.lease * OpenFileLimits.lockLeaseSafetyFactor)
     }
   }
 
@@ -263,9 +263,9 @@ final class OpenFile: Sendable {
   func releaseLostLocks(of range: Range<UInt64>, at now: Instant) -> (wereLost: Bool, former: LockHolder?) {
     self.state.withLock { state in
       Self.expireLocks(&state, now)
-      let wereLost = state.lost.ranges.contains { $0.overlaps(range) }
-      state.lost.remove(contentsOf: range)
-      return (wereLost, state.lost.isEmpty ? state.former.take() : nil)
+      let wereLost = state.lostLockRanges.ranges.contains { $0.overlaps(range) }
+      state.lostLockRanges.remove(contentsOf: range)
+      return (wereLost, state.lostLockRanges.isEmpty ? state.former.take() : nil)
     }
   }
 
@@ -279,7 +279,7 @@ final class OpenFile: Sendable {
       if state.predecessor == former { return true }
       // A client that does not know which holder has the locks may try several; see `OpenFile.lock(_:_:after:)` in the
       // client library.
-      guard state.token == 0, state.held.isEmpty, state.lost.isEmpty else { return false }
+      guard state.token == 0, state.lockedRanges.isEmpty, state.lostLockRanges.isEmpty else { return false }
       state.predecessor = former
       return true
     }
@@ -314,24 +314,24 @@ final class OpenFile: Sendable {
       state.changeCount += 1
       if case .refused = change { return true }
       guard state.holder == holder else {
-        if lock.kind != nil { state.lost.insert(contentsOf: lock.range) }
+        if lock.kind != nil { state.lostLockRanges.insert(contentsOf: lock.range) }
         return false
       }
       if case .done(let answer) = change {
         state.token = answer.token
-        state.locksEnd = moment + answer.lease * OpenFileLimits.lockLeaseSafetyFactor
-        state.unconfirmed.remove(contentsOf: lock.range)
+        state.lockExpiry = moment + answer.lease * OpenFileLimits.lockLeaseSafetyFactor
+        state.unconfirmedLockRanges.remove(contentsOf: lock.range)
         if lock.kind == nil {
-          state.held.remove(contentsOf: lock.range)
+          state.lockedRanges.remove(contentsOf: lock.range)
         } else {
-          state.held.insert(contentsOf: lock.range)
+          state.lockedRanges.insert(contentsOf: lock.range)
         }
       } else if lock.kind != nil {
-        state.unconfirmed.formUnion(RangeSet([lock.range]).subtracting(state.held))
+        state.unconfirmedLockRanges.formUnion(RangeSet([lock.range]).subtracting(state.lockedRanges))
       }
       // Use a new holder, so that delayed requests for the old one cannot affect later locks.
       if state.token == 0 {
-        (state.held, state.unconfirmed) = (RangeSet(), RangeSet())
+        (state.lockedRanges, state.unconfirmedLockRanges) = (RangeSet(), RangeSet())
         state.holder = .random()
       }
       return true
@@ -339,15 +339,15 @@ final class OpenFile: Sendable {
   }
 
   /// Ranges that the cluster may have locked although the caller got an error.
-  var unconfirmedLocks: [Range<UInt64>] { self.state.withLock { Array($0.unconfirmed.ranges) } }
+  var unconfirmedLocks: [Range<UInt64>] { self.state.withLock { Array($0.unconfirmedLockRanges.ranges) } }
 
   private static func expireLocks(_ state: inout State, _ now: Instant) {
-    if state.token != 0, state.locksEnd <= now { self.markLocksLost(&state) }
+    if state.token != 0, state.lockExpiry <= now { self.markLocksLost(&state) }
   }
 
   private static func markLocksLost(_ state: inout State) {
-    state.lost.formUnion(state.held)
-    (state.held, state.unconfirmed) = (RangeSet(), RangeSet())
+    state.lostLockRanges.formUnion(state.lockedRanges)
+    (state.lockedRanges, state.unconfirmedLockRanges) = (RangeSet(), RangeSet())
     state.token = 0
     state.former = state.holder
     state.holder = .random()

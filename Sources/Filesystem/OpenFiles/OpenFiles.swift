@@ -28,9 +28,9 @@ package final class OpenFiles: Sendable {
   package typealias Instant = ContinuousClock.Instant
 
   /// Asks a process which of its actors have ended; nil when the process cannot be reached.
-  package typealias FindEnded = @Sendable (_ process: TreePath, [ActorAddress]) async -> Set<ActorAddress>?
+  package typealias EndedActorsQuery = @Sendable (_ process: TreePath, [ActorAddress]) async -> Set<ActorAddress>?
   /// Whether a principal's credential file was removed, or replaced by one with another key.
-  package typealias IsRemoved = @Sendable (VerifiedCredential) async -> Bool
+  package typealias CredentialRemovalCheck = @Sendable (VerifiedCredential) async -> Bool
 
   private struct Entry: Sendable {
     let file: OpenFile
@@ -42,9 +42,9 @@ package final class OpenFiles: Sendable {
     /// The entries by the number of their actors.
     var entries: [UInt64: Entry] = [:]
     var hasEnded = false
-    var upkeep: [MaintenanceSubject: MaintenanceSchedule] = [:]
+    var maintenanceSchedules: [MaintenanceSubject: MaintenanceSchedule] = [:]
 
-    var isIdle: Bool { self.entries.isEmpty && self.upkeep.isEmpty }
+    var isIdle: Bool { self.entries.isEmpty && self.maintenanceSchedules.isEmpty }
   }
 
   /// The next run of a maintenance job.
@@ -71,9 +71,9 @@ package final class OpenFiles: Sendable {
 
   private let filesystem: Filesystem
   private let runtime: ActorRuntime
-  private let findEndedActors: FindEnded
-  private let isCredentialRemoved: IsRemoved
-  private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countOfPrincipalMax)
+  private let findEndedActors: EndedActorsQuery
+  private let isCredentialRemoved: CredentialRemovalCheck
+  private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countPerPrincipalMax)
   private let now: @Sendable () -> Instant
   private let state = Mutex(State())
 
@@ -88,8 +88,8 @@ package final class OpenFiles: Sendable {
 
   /// - Parameter now: the present time on a clock that never goes back.
   package init(
-    _ filesystem: Filesystem, in runtime: ActorRuntime, findEnded: @escaping FindEnded = { _, _ in nil },
-    isRemoved: @escaping IsRemoved = { _ in false },
+    _ filesystem: Filesystem, in runtime: ActorRuntime, findEnded: @escaping EndedActorsQuery = { _, _ in nil },
+    isRemoved: @escaping CredentialRemovalCheck = { _ in false },
     now: @escaping @Sendable () -> Instant = { .now }
   ) {
     self.filesystem = filesystem
@@ -425,7 +425,7 @@ package final class OpenFiles: Sendable {
 
   /// Finds an open file by its address. This extends the lease if the caller owns the file.
   private func findOpenFile(
-    _ address: String, for caller: CallerIdentity, isHeard: Bool = true
+    _ address: String, for caller: CallerIdentity, renewsLease: Bool = true
   ) throws(FilesystemError) -> Entry {
     guard let address = try? ActorAddress(parsing: address) else { throw .invalid(field: "open_file") }
     guard address.processPath == self.runtime.processPath, address.runID == self.runtime.runID,
@@ -434,7 +434,7 @@ package final class OpenFiles: Sendable {
     guard entry.file.caller == caller else { throw .permissionDenied }
     let now = self.now()
     guard entry.file.isOpen(at: now) else { throw .notOpen }
-    if isHeard, entry.file.owner == nil { entry.file.renewLease(at: now, now: now) }
+    if renewsLease, entry.file.owner == nil { entry.file.renewLease(at: now, now: now) }
     return entry
   }
 
@@ -615,7 +615,7 @@ package final class OpenFiles: Sendable {
     var isFirst = true
     while true {
       // The caller may have gone while this waits, so only the first round extends the lease.
-      let entry = try self.findOpenFile(address, for: caller, isHeard: isFirst)
+      let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
       isFirst = false
       do throws(FilesystemError) {
         let lock = OpenFileLockRequest(kind: kind, range: range, queues: patience > .zero, formerHolder: former)
@@ -705,12 +705,12 @@ package final class OpenFiles: Sendable {
       }
       if !ended.isEmpty { duties.append(.close(ended)) }
       // Forget jobs that have no open files any more.
-      state.upkeep = state.upkeep.filter { if case .underWay = $0.value { true } else { subjects[$0.key] != nil } }
+      state.maintenanceSchedules = state.maintenanceSchedules.filter { if case .underWay = $0.value { true } else { subjects[$0.key] != nil } }
       for (subject, files) in subjects {
-        switch state.upkeep[subject] {
+        switch state.maintenanceSchedules[subject] {
         case .underWay: continue
         case .due(let due) where due > now: continue
-        case .due, nil: state.upkeep[subject] = .underWay
+        case .due, nil: state.maintenanceSchedules[subject] = .underWay
         }
         switch subject {
         case .locks(let generation): duties.append(.keepLocks(generation, files))
@@ -740,7 +740,7 @@ package final class OpenFiles: Sendable {
       (subject, began) = (.credentials, self.now())
       await self.closeIfPrincipalRemoved(files)
     }
-    self.state.withLock { $0.upkeep[subject] = .due(began + OpenFileLimits.maintenanceInterval) }
+    self.state.withLock { $0.maintenanceSchedules[subject] = .due(began + OpenFileLimits.maintenanceInterval) }
   }
 
   /// Closes the files of removed principals.

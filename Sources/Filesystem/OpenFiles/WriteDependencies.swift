@@ -6,7 +6,7 @@ private import Synchronization
 /// Keeps pipelined writes to an open file in order. Each write names its predecessor, and is performed directly after
 /// it or not at all.
 final class WriteDependencies: Sendable {
-  private struct UnderWay {
+  private struct PendingOperation {
     /// The position of the write among all that have arrived.
     let number: UInt64
     /// How many attempts of the write are in progress.
@@ -15,7 +15,7 @@ final class WriteDependencies: Sendable {
   }
 
   private struct State {
-    var underWay: [OperationID: UnderWay] = [:]
+    var pendingOperations: [OperationID: PendingOperation] = [:]
     var lastNumber: UInt64 = 0
     /// The last completed change; nil if it is unknown or had no operation id.
     var last: OperationID?
@@ -27,10 +27,10 @@ final class WriteDependencies: Sendable {
   func begin(_ operation: OperationID) {
     self.state.withLock { state in
       state.lastNumber += 1
-      if state.underWay[operation] == nil {
-        state.underWay[operation] = UnderWay(number: state.lastNumber)
+      if state.pendingOperations[operation] == nil {
+        state.pendingOperations[operation] = PendingOperation(number: state.lastNumber)
       } else {
-        state.underWay[operation]?.count += 1
+        state.pendingOperations[operation]?.count += 1
       }
     }
   }
@@ -38,9 +38,9 @@ final class WriteDependencies: Sendable {
   /// Ends an attempt of a write, and resumes the writes that wait for it.
   func end(_ operation: OperationID) {
     let waiters = self.state.withLock { state -> [CheckedContinuation<Void, Never>] in
-      state.underWay[operation]?.count -= 1
-      guard let ended = state.underWay[operation], ended.count == 0 else { return [] }
-      state.underWay[operation] = nil
+      state.pendingOperations[operation]?.count -= 1
+      guard let ended = state.pendingOperations[operation], ended.count == 0 else { return [] }
+      state.pendingOperations[operation] = nil
       return ended.waiters
     }
     for waiter in waiters { waiter.resume() }
@@ -54,7 +54,7 @@ final class WriteDependencies: Sendable {
 
   // Comparing the order of arrival prevents two writes from waiting for each other.
   private static func isUnderWay(_ operation: OperationID, before later: OperationID, _ state: State) -> Bool {
-    guard state.last != operation, let first = state.underWay[operation], let second = state.underWay[later] else {
+    guard state.last != operation, let first = state.pendingOperations[operation], let second = state.pendingOperations[later] else {
       return false
     }
     return first.number < second.number
@@ -66,7 +66,7 @@ final class WriteDependencies: Sendable {
     await withCheckedContinuation { waiter in
       let waits = self.state.withLock { state in
         guard Self.isUnderWay(operation, before: later, state) else { return false }
-        state.underWay[operation]?.waiters.append(waiter)
+        state.pendingOperations[operation]?.waiters.append(waiter)
         return true
       }
       if !waits { waiter.resume() }
@@ -85,8 +85,8 @@ final class WriteDependencies: Sendable {
   func changed(by operation: OperationID?) {
     let waiters = self.state.withLock { state -> [CheckedContinuation<Void, Never>] in
       state.last = operation
-      guard let operation, let waiters = state.underWay[operation]?.waiters else { return [] }
-      state.underWay[operation]?.waiters = []
+      guard let operation, let waiters = state.pendingOperations[operation]?.waiters else { return [] }
+      state.pendingOperations[operation]?.waiters = []
       return waiters
     }
     for waiter in waiters { waiter.resume() }

@@ -23,16 +23,16 @@ package final class TaskProgress: Sendable {
     var figures = Figures()
     var isStopped = false
     /// When the task may move more bytes, to stay below the rate limit.
-    var due: ContinuousClock.Instant?
-    var retry: ContinuousClock.Instant?
+    var throttledUntil: ContinuousClock.Instant?
+    var retryTime: ContinuousClock.Instant?
     /// Number of failed runs during which clients had to wait.
     var interruptionCount = 0
-    var isToRunAgain = false
+    var isRerunRequested = false
     /// Whether the task has ended or is about to end.
     var isOver = false
 
     var isDue: Bool {
-      self.figures.state == .waiting && self.retry.map { $0 <= .now } ?? true && !self.isStopped
+      self.figures.state == .waiting && self.retryTime.map { $0 <= .now } ?? true && !self.isStopped
     }
   }
 
@@ -86,8 +86,8 @@ package final class TaskProgress: Sendable {
   func throttle(bytes: Int) async throws(FilesystemError) {
     let (until, isStopped) = self.inner.withLock { inner in
       let now = ContinuousClock.now
-      let start = max(inner.due ?? now, now)
-      inner.due = start + .nanoseconds(Int64(bytes) * 1_000_000_000 / Int64(Self.bytesPerSecondMax))
+      let start = max(inner.throttledUntil ?? now, now)
+      inner.throttledUntil = start + .nanoseconds(Int64(bytes) * 1_000_000_000 / Int64(Self.bytesPerSecondMax))
       return (start, inner.isStopped)
     }
     guard !isStopped, !Task.isCancelled else { throw .taskStopped }
@@ -116,7 +116,7 @@ package final class TaskProgress: Sendable {
   func requestAnotherRun() -> Bool {
     self.inner.withLock { inner in
       guard !inner.isOver, !inner.isStopped else { return false }
-      if inner.figures.state == .running { inner.isToRunAgain = true }
+      if inner.figures.state == .running { inner.isRerunRequested = true }
       return true
     }
   }
@@ -124,11 +124,11 @@ package final class TaskProgress: Sendable {
   /// Ends a run. Returns whether another run was requested; if not, the task is over.
   func endRun() -> Bool {
     self.inner.withLock { inner in
-      guard inner.isToRunAgain else {
+      guard inner.isRerunRequested else {
         inner.isOver = true
         return false
       }
-      inner.isToRunAgain = false
+      inner.isRerunRequested = false
       inner.figures.state = .waiting
       return true
     }
@@ -152,7 +152,7 @@ package final class TaskProgress: Sendable {
       inner.figures.state = .waiting
       inner.isOver = false
       inner.figures.problem = problem
-      inner.retry = .now + pause
+      inner.retryTime = .now + pause
     }
   }
 

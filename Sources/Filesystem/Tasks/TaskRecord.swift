@@ -48,7 +48,7 @@ package struct TaskRecord: Hashable, Sendable {
     }
 
     /// Whether `key` is the principal's new key, which gets new readcaps.
-    func isSucceeded(by key: AgreementPublicKey) -> Bool { self.successor == Self.keyFingerprint(key) }
+    func isSuperseded(by key: AgreementPublicKey) -> Bool { self.successor == Self.keyFingerprint(key) }
 
     func has(_ readcap: Readcap) -> Bool {
       readcap.principal == self.principal && (self.keyID ?? readcap.recipientKeyID) == readcap.recipientKeyID

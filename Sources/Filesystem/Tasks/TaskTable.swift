@@ -10,7 +10,7 @@ final class TaskTable: Sendable {
   private struct State {
     var open: [String: TaskProgress] = [:]
     /// Tasks that are being stored.
-    var beginning: [String: TaskRecord] = [:]
+    var recordsBeingStored: [String: TaskRecord] = [:]
     var ended: Deque<TaskProgress> = []
     /// The owners of the home and the root directory. Their tasks run first.
     var owners: Set<TaskQuotaOwner> = []
@@ -39,7 +39,7 @@ final class TaskTable: Sendable {
   /// Adds a stored task, and returns its progress.
   func note(_ record: TaskRecord) -> TaskProgress {
     self.state.withLock { state in
-      state.beginning[record.id] = nil
+      state.recordsBeingStored[record.id] = nil
       if let known = state.open[record.id] ?? state.ended.first(where: { $0.record.id == record.id }) { return known }
       let progress = TaskProgress(record)
       state.open[record.id] = progress
@@ -50,7 +50,7 @@ final class TaskTable: Sendable {
   /// Reserves room for a task until `note` or ``releaseReservation(_:)`` is called; false when there is none.
   func reserve(_ record: TaskRecord, _ quota: TaskQuota) -> Bool {
     self.state.withLock { state in
-      let present = state.open.values.map(\.record) + state.beginning.values.filter { state.open[$0.id] == nil }
+      let present = state.open.values.map(\.record) + state.recordsBeingStored.values.filter { state.open[$0.id] == nil }
       let (own, used) = (present.count { $0.quotaOwner == record.quotaOwner }, present.count)
       let share = FairShare(limit: Self.countMax)
       let hasRoom =
@@ -60,13 +60,13 @@ final class TaskTable: Sendable {
         case .any: share.allows(own: own, used: used, mayUseReserve: true)
         case .unlimited: true
         }
-      if hasRoom { state.beginning[record.id] = record }
+      if hasRoom { state.recordsBeingStored[record.id] = record }
       return hasRoom
     }
   }
 
   /// Releases the room of a task that could not be stored.
-  func releaseReservation(_ record: TaskRecord) { self.state.withLock { $0.beginning[record.id] = nil } }
+  func releaseReservation(_ record: TaskRecord) { self.state.withLock { $0.recordsBeingStored[record.id] = nil } }
 
   var hasUnfinishedTasks: Bool { self.state.withLock { !$0.open.isEmpty } }
 

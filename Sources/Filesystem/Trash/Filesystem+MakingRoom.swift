@@ -112,7 +112,7 @@ final class TrashSearches: Sendable {
   private static let emptyResultLifetime = Duration.seconds(2)
   /// The same as a multiple of the time that the search has taken. Clients wait for a search, also to save a file whose
   /// former version does not fit.
-  private static let emptyResultLifetimePerSearch = 5
+  private static let emptyResultLifetimeToSearchRatio = 5
   private static let pollInterval = Duration.milliseconds(50)
 
   private let searches = Mutex<[Key: Search]>([:])
@@ -143,7 +143,7 @@ final class TrashSearches: Sendable {
       guard case .running(let start)? = searches.removeValue(forKey: Key(quota)), result != .madeRoom else {
         return
       }
-      let lifetime = max(Self.emptyResultLifetime, (.now - start) * Self.emptyResultLifetimePerSearch)
+      let lifetime = max(Self.emptyResultLifetime, (.now - start) * Self.emptyResultLifetimeToSearchRatio)
       searches[Key(quota)] = .empty(until: .now + lifetime, growth: result == .noItems ? 0 : quota.growth)
     }
   }

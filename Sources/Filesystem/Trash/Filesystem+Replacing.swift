@@ -12,7 +12,7 @@ extension Filesystem {
     /// How long to keep the file. Ignored if ``mayBeDeleted``.
     var seconds: UInt32 = 0
     /// Whether the replaced file may be a directory with contents, or of another type than the new file.
-    var takesContents = false
+    var mayTrashWholeTree = false
     /// Whether to delete the file instead: it is too new for the trash, or the trash already has a copy of it. Does not
     /// apply to another file that has taken the name since.
     var mayBeDeleted = false
@@ -22,7 +22,7 @@ extension Filesystem {
     var minimumAge: UInt32 = 0
 
     /// Whether to delete the file if there is no space to keep it.
-    var mayBeDeletedIfFull: Bool { !self.mayBeDeleted && !self.takesContents && !self.isReplacedByVersion }
+    var mayBeDeletedIfFull: Bool { !self.mayBeDeleted && !self.mayTrashWholeTree && !self.isReplacedByVersion }
   }
 
   /// How long a removed or replaced file is kept, in seconds, by the rule of its directories or the default of the
@@ -114,8 +114,8 @@ extension Filesystem {
     {
       return nil
     }
-    let takesContents = request.replacementTrashPolicy == .withContents
-    if takesContents, found.state.type == .directory, let parent = place.parentWithinHome {
+    let mayTrashWholeTree = request.replacementTrashPolicy == .withContents
+    if mayTrashWholeTree, found.state.type == .directory, let parent = place.parentWithinHome {
       // Check permission before revealing anything about the directory's contents.
       guard let record = try await self.newestVersion(parent)?.record else { throw .keyOutdated(parent.fileID) }
       guard place.mayPassAllParents, self.permits([.write, .execute], record, request.caller), let entry = found.entry,
@@ -124,13 +124,13 @@ extension Filesystem {
       try await self.requireRemovable(
         found.state, request.replacementTrashPolicy, for: request.caller, isReached: place.mayPassAllParents)
     }
-    var kept = FileToTrash(file: found.state.fileID, seconds: seconds, takesContents: takesContents)
+    var kept = FileToTrash(file: found.state.fileID, seconds: seconds, mayTrashWholeTree: mayTrashWholeTree)
     kept.minimumAge = request.minimumAgeForTrash
-    if copiesLinkedFile, !takesContents {
+    if copiesLinkedFile, !mayTrashWholeTree {
       do throws(FilesystemError) {
         kept.mayBeDeleted = try await self.copyReplacedFileIfLinked(place, kept, request)
       } catch {
-        guard request.defaultSecondsInTrash == 0, error.canComeFromKeptVersion else { throw error }
+        guard request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion else { throw error }
         kept.mayBeDeleted = true
       }
     }
@@ -142,7 +142,7 @@ extension Filesystem.Rename {
   /// A copy of this rename that moves the replaced file to the trash; nil to delete that file.
   func trashing(_ replacedFile: Filesystem.FileToTrash?) -> Self {
     var rename = self
-    rename.kept = replacedFile
+    rename.fileToTrash = replacedFile
     return rename
   }
 }
@@ -154,21 +154,21 @@ extension Edit {
   mutating func versionRetentionSeconds(
     replacing target: DirectoryEntry, _ rename: Filesystem.Rename
   ) async throws(FilesystemError) -> UInt32? {
-    guard let kept = rename.kept else { return nil }
-    if kept.mayBeDeleted, kept.file == target.fileID { return nil }
+    guard let fileToTrash = rename.fileToTrash else { return nil }
+    if fileToTrash.mayBeDeleted, fileToTrash.file == target.fileID { return nil }
     // Programs use symbolic links as locks, and expect that they are really removed.
-    guard target.type == .file else { return kept.minimumAge > 0 ? nil : kept.seconds }
+    guard target.type == .file else { return fileToTrash.minimumAge > 0 ? nil : fileToTrash.seconds }
     let draft = try await self.draft(target.fileID)
     guard let content = draft.currentContent, let attributes = draft.currentAttributes, let links = draft.currentLinks
     else { throw .dataLoss(target.fileID, .record) }
-    if !kept.isReplacedByVersion {
-      if Filesystem.isTooYoungForTrash(content, attributes, kept.minimumAge, self.time) { return nil }
+    if !fileToTrash.isReplacedByVersion {
+      if Filesystem.isTooYoungForTrash(content, attributes, fileToTrash.minimumAge, self.time) { return nil }
       guard self.keepsVersion(draft, named: target.name, in: rename.to) else { return nil }
     }
     // Another file has this name now. Resolve the path again.
-    if kept.mayBeDeleted { throw .keyOutdated(target.fileID) }
+    if fileToTrash.mayBeDeleted { throw .keyOutdated(target.fileID) }
     if Filesystem.mustCopyToTrash(content, links) { throw .keyOutdated(target.fileID) }
-    return kept.seconds
+    return fileToTrash.seconds
   }
 
   /// How long a rename keeps the replaced file, in seconds. For renames that may also replace a directory with its
@@ -178,14 +178,14 @@ extension Edit {
   ) async throws(FilesystemError) -> UInt32? {
     guard target.type != .credential else { throw .wrongType }
     // Another file has this name now. Resolve the path again.
-    guard let kept = rename.kept, target.fileID == kept.file else { throw .keyOutdated(target.fileID) }
+    guard let fileToTrash = rename.fileToTrash, target.fileID == fileToTrash.file else { throw .keyOutdated(target.fileID) }
     // The renamed file is inside the directory that it would replace.
-    guard !rename.sourceWay.contains(target.fileID) else { throw .notEmpty }
+    guard !rename.sourceAncestors.contains(target.fileID) else { throw .notEmpty }
     if target.type == .directory {
       // Read the record first: adding a credential below gives the directory a new version, so the commit will fail.
       _ = try await self.draft(target.fileID)
       if try await self.filesystem.containsCredential(target) { throw .notEmptyForTrash("CREDENTIALS") }
     }
-    return kept.seconds
+    return fileToTrash.seconds
   }
 }

@@ -136,7 +136,7 @@ extension Filesystem {
         : try await self.commitDirectoryChange(parent, removal)
     } catch {
       // The longer name can need another sector of the directory. Such programs cannot choose another way.
-      if request.minimumAgeForTrash > 0, error.canComeFromKeptVersion { return nil }
+      if request.minimumAgeForTrash > 0, error.mayBeCausedByKeepingVersion { return nil }
       throw error
     }
     await self.requestTrashScan()

@@ -70,7 +70,7 @@ extension Filesystem {
   ///
   /// - Parameter report: called with the number of deleted items, if there were any.
   package func runTrashCleanup(_ report: (Int) -> Void) async {
-    var last: PreviousScan?
+    var last: PreviousTrashScan?
     var moment: SectorCluster.StateRevision?
     var refusalCount = self.member?.spaceRefusalCount ?? 0
     while !Task.isCancelled {
@@ -97,14 +97,14 @@ extension Filesystem {
       }
       // Ignore changes that were refused during the check.
       refusalCount = self.member?.spaceRefusalCount ?? 0
-      last = PreviousScan(
+      last = PreviousTrashScan(
         begin: begin, end: .now, shortestRetentionSeconds: scan?.shortestRetentionSeconds,
         madeRoom: scan != nil && makesRoom)
       if let scan, scan.removedCount > 0 { report(scan.removedCount) }
     }
   }
 
-  private func isScanDue(after last: PreviousScan, refusalCount: Int) -> Bool {
+  private func isScanDue(after last: PreviousTrashScan, refusalCount: Int) -> Bool {
     // On a full disk, check again soon. But if the last check has already tried to make room, and the trash is empty,
     // another check cannot help.
     let isDiskFull =
@@ -120,7 +120,7 @@ extension Filesystem {
 }
 
 /// This process's last check of the trash.
-private struct PreviousScan: Sendable {
+private struct PreviousTrashScan: Sendable {
   let begin: ContinuousClock.Instant
   let end: ContinuousClock.Instant
   /// The shortest time that an item is kept, in seconds; nil when there are none.

@@ -115,7 +115,7 @@ extension Filesystem {
     guard let seconds = try await self.trashRetentionSeconds(replacing: place, request) else { return }
     do throws(FilesystemError) { try await self.copyToTrash(place, for: seconds) } catch {
       // Continue without a copy. Truncating the file frees space, or removes the damaged data.
-      if error.canComeFromKeptVersion { return }
+      if error.mayBeCausedByKeepingVersion { return }
       throw error
     }
     self.recentVersions.note(found.state.fileID, at: self.trashTimestamp, of: name, in: parent.fileID)
@@ -165,7 +165,7 @@ extension FilesystemError {
   /// limit on space is reached, or the file is damaged.
   ///
   /// Do not delete the file if the request has a default time for the trash: the caller relies on the trash then.
-  var canComeFromKeptVersion: Bool {
+  var mayBeCausedByKeepingVersion: Bool {
     switch self {
     case .diskFull, .sector(.noSpace), .sector(.diskFull), .sector(.quotaExceeded), .limitReached, .dataLoss,
       .sector(.dataLoss):

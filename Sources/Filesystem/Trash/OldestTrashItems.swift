@@ -16,7 +16,7 @@ struct OldestTrashItems: Sendable {
   }
 
   /// How many bytes to free at once, but at most half of the trash. With less, the disk would soon be full again.
-  static let freedByteCount: UInt64 = 256 << 20
+  static let targetByteCountToFree: UInt64 = 256 << 20
   /// The most items to delete at once. Limits the memory that the selection needs.
   private static let countMax = 4_096
 
@@ -42,11 +42,11 @@ struct OldestTrashItems: Sendable {
   }
 
   /// Whether ``oldest`` has all items that were added.
-  var hasAll: Bool { self.latestRemovalTime == .max && self.items.count <= Self.countMax }
+  var retainsAllAddedItems: Bool { self.latestRemovalTime == .max && self.items.count <= Self.countMax }
 
   /// The items to delete on a full disk, the oldest first.
   var toDelete: [Item] {
-    let goal = min(Self.freedByteCount, self.totalByteCount / 2 + 1)
+    let goal = min(Self.targetByteCountToFree, self.totalByteCount / 2 + 1)
     var byteCount: UInt64 = 0
     return Array(
       self.oldest.prefix { item in

@@ -55,7 +55,7 @@ struct TrashClock: Hashable, Sendable {
   }
 
   /// Whether a removal time is so far in the future that it must come from a wrong clock.
-  func isRemovalTimeWrong(removed: Int64, keptSeconds: UInt32) -> Bool {
+  func isRemovalTimeTooFarAhead(removed: Int64, keptSeconds: UInt32) -> Bool {
     removed - self.lastScanTime > Int64(keptSeconds) / 2
   }
 }

@@ -23,7 +23,7 @@ struct TrashScan: Sendable {
   /// Collects the oldest items, if some must be deleted to make room; otherwise nil.
   private var oldestItems: OldestTrashItems?
   /// The time at which ``oldestItems(below:ofOwner:)`` stops searching; nil in a normal check.
-  private var searchEnd: ContinuousClock.Instant?
+  private var searchDeadline: ContinuousClock.Instant?
   /// The path of the owner whose items to search for; nil for all owners.
   private var searchedOwner: String?
   /// The longest search, because a client is waiting for it. The items that were found until then are used.
@@ -60,14 +60,14 @@ struct TrashScan: Sendable {
   ) async throws(FilesystemError) -> [OldestTrashItems.Item] {
     self.oldestItems = OldestTrashItems()
     self.searchedOwner = owner
-    self.searchEnd = .now + Self.searchTimeout
+    self.searchDeadline = .now + Self.searchTimeout
     try await self.scanDirectory(directory, keptSeconds: nil, isInTrash: false, depth: 0)
     return self.oldestItems?.oldest ?? []
   }
 
   /// Whether deleting the items that were found can free this many bytes. Also true if the trash is too large to tell.
   func canFree(_ byteCount: UInt64) async throws(FilesystemError) -> Bool {
-    guard let items = self.oldestItems, items.hasAll else { return true }
+    guard let items = self.oldestItems, items.retainsAllAddedItems else { return true }
     var missing = byteCount
     for item in items.oldest where missing > 0 {
       try await self.subtractBytes(of: item.entry, from: &missing, depth: 0)
@@ -75,7 +75,7 @@ struct TrashScan: Sendable {
     return missing == 0 || self.isSearchOver
   }
 
-  private var isSearchOver: Bool { self.searchEnd.map { .now >= $0 } ?? false }
+  private var isSearchOver: Bool { self.searchDeadline.map { .now >= $0 } ?? false }
 
   /// Subtracts the bytes that deleting an entry frees, with everything in it. Ends at 0.
   private func subtractBytes(
@@ -135,7 +135,7 @@ struct TrashScan: Sendable {
 
   private func requireStillLeading() throws(FilesystemError) {
     // Followers also search, to make room for changes of their clients.
-    let mayRun = self.searchEnd != nil || self.filesystem.member?.isLeading ?? false
+    let mayRun = self.searchDeadline != nil || self.filesystem.member?.isLeading ?? false
     guard !Task.isCancelled, mayRun else { throw .taskStopped }
   }
 
@@ -152,7 +152,7 @@ struct TrashScan: Sendable {
     _ directory: InodeState, keptSeconds: UInt32?, isInTrash: Bool, depth: Int
   ) async throws(FilesystemError) {
     try self.requireStillLeading()
-    guard depth < Self.depthMax, self.searchEnd.map({ .now < $0 }) ?? true else { return }
+    guard depth < Self.depthMax, self.searchDeadline.map({ .now < $0 }) ?? true else { return }
     try? await Task.sleep(for: Self.pause)
     do throws(FilesystemError) {
       guard let known = try await self.filesystem.newestVersion(directory) else { return }
@@ -163,13 +163,13 @@ struct TrashScan: Sendable {
       let kept = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds ?? keptSeconds
       self.updateShortest(kept)
       let superfluous =
-        try await self.searchEnd == nil ? self.superfluousVersions(in: directory, keptSeconds: kept) : []
+        try await self.searchDeadline == nil ? self.superfluousVersions(in: directory, keptSeconds: kept) : []
       var scan = DirectoryScan(directory)
       while let page = try await self.filesystem.nextPage(of: &scan) {
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
           do throws(FilesystemError) {
-            if self.searchEnd != nil, let name = TrashName(entry.name) {
+            if self.searchDeadline != nil, let name = TrashName(entry.name) {
               if let owner = self.searchedOwner {
                 let record = try await self.filesystem.newestRecord(entry.fileID)
                 guard record?.attributes.part.rules.owner.description == owner else { continue }
@@ -241,7 +241,7 @@ struct TrashScan: Sendable {
     if name.isCondemned { return true }
     let seconds = TrashItem.keptSeconds(
       of: name, under: try await self.trashRetentionSeconds(of: entry, else: keptSeconds))
-    if self.clock.isRemovalTimeWrong(removed: name.removalTimeSeconds, keptSeconds: seconds) {
+    if self.clock.isRemovalTimeTooFarAhead(removed: name.removalTimeSeconds, keptSeconds: seconds) {
       let present = TrashName(
         name.original, removed: self.clock.lastScanTime * 1_000, keptSeconds: name.keptSeconds, mark: name.uniqueNumber
       )

@@ -30,19 +30,19 @@ final class AncestorCache: Sendable {
     /// The last computed versions; see `homeEntryLinkVersions(in:)`.
     var links: HomeEntryLinkVersions?
     /// The time of the last successful read; nil for records that were restored from the disk.
-    var read: ContinuousClock.Instant?
-    var used: ContinuousClock.Instant?
+    var lastReadTime: ContinuousClock.Instant?
+    var lastUseTime: ContinuousClock.Instant?
     /// The time of the last failed read.
-    var failed: ContinuousClock.Instant?
+    var lastFailureTime: ContinuousClock.Instant?
   }
 
   /// The age at which the records must be read again. If that fails, the present ones stay in use.
   private static let ageMax = Duration.seconds(2)
   /// How long to fail immediately after a failed read, when there are no records.
-  private static let failurePause = Duration.seconds(5)
+  private static let failFastDuration = Duration.seconds(5)
   /// The time after a failed read in which callers use the present records without waiting for another read. Background
   /// reads are more frequent.
-  private static let staleUseWithoutWaiting = Duration.seconds(30)
+  private static let staleUseDurationAfterFailure = Duration.seconds(30)
   /// How long to keep the records fresh after their last use.
   private static let refreshDurationAfterUse = Duration.seconds(5)
 
@@ -69,8 +69,8 @@ final class AncestorCache: Sendable {
   func note(home: InodeRecord, ancestors: [InodeRecord]) {
     self.state.withLock { state in
       state.records = (home, ancestors)
-      state.read = .now
-      state.failed = nil
+      state.lastReadTime = .now
+      state.lastFailureTime = nil
     }
   }
 
@@ -88,7 +88,7 @@ final class AncestorCache: Sendable {
     }
   }
 
-  func noteFailure() { self.state.withLock { $0.failed = .now } }
+  func noteFailure() { self.state.withLock { $0.lastFailureTime = .now } }
 
   /// The state of the records when they are needed.
   enum Use: Sendable {
@@ -104,18 +104,18 @@ final class AncestorCache: Sendable {
   func use() -> Use {
     self.state.withLock { state in
       let now = ContinuousClock.now
-      state.used = now
+      state.lastUseTime = now
       guard state.records != nil else {
-        return state.failed.map { $0 + Self.failurePause > now } ?? false ? .unavailable : .mustBeRead
+        return state.lastFailureTime.map { $0 + Self.failFastDuration > now } ?? false ? .unavailable : .mustBeRead
       }
-      if let failed = state.failed { return failed + Self.staleUseWithoutWaiting > now ? .usable : .mustBeRead }
-      return state.read.map { $0 + Self.ageMax >= now } ?? false ? .usable : .mustBeRead
+      if let lastFailureTime = state.lastFailureTime { return lastFailureTime + Self.staleUseDurationAfterFailure > now ? .usable : .mustBeRead }
+      return state.lastReadTime.map { $0 + Self.ageMax >= now } ?? false ? .usable : .mustBeRead
     }
   }
 
   /// Whether the records were used recently.
   var isInUse: Bool {
-    self.state.withLock { state in state.used.map { $0 + Self.refreshDurationAfterUse > .now } ?? false }
+    self.state.withLock { state in state.lastUseTime.map { $0 + Self.refreshDurationAfterUse > .now } ?? false }
   }
 }
 

@@ -67,7 +67,7 @@ extension Filesystem {
   /// content from the cluster that stores it. If that fails, keeps the former copy.
   ///
   /// Call this regularly, from one task at a time.
-  package func copiesOfAncestors() async -> PersistedAncestors? {
+  package func fetchAncestorsToPersist() async -> PersistedAncestors? {
     guard let (home, ancestors) = self.ancestors.records else { return nil }
     try? await self.cacheContent(of: home)
     guard let copy = self.ancestors.homeWithContent else {

@@ -12,9 +12,9 @@ final class VolumeTable: Sendable {
     /// The directory that each generation serves.
     var directories: [Generation: (path: TreePath, id: FileID)] = [:]
     /// The volume of this process's own cluster, for changes that are forwarded to the leader.
-    var leading: WriteForwardingVolume?
+    var forwardingVolume: WriteForwardingVolume?
     /// Sessions that were registered at other clusters.
-    var adopted: Set<RegisteredSession> = []
+    var registeredSessions: Set<RegisteredSession> = []
   }
 
   private struct RegisteredSession: Hashable {
@@ -54,8 +54,8 @@ final class VolumeTable: Sendable {
   /// Allows changes to this process's own cluster to be forwarded to its leader.
   func enableLeaderForwarding(_ directory: (path: TreePath, id: FileID)) {
     guard let others else { return }
-    let leading = WriteForwardingVolume(own: self.own, remoteVolumes: others, directory: directory)
-    self.state.withLock { $0.leading = leading }
+    let forwardingVolume = WriteForwardingVolume(own: self.own, remoteVolumes: others, directory: directory)
+    self.state.withLock { $0.forwardingVolume = forwardingVolume }
   }
 
   func volume(of file: FileID) async throws(FilesystemError) -> any Volume {
@@ -64,7 +64,7 @@ final class VolumeTable: Sendable {
 
   func volume(of generation: Generation) async throws(FilesystemError) -> any Volume {
     if generation == self.own.generation {
-      return WriteForwardingVolume.forwardsToLeader ? self.state.withLock { $0.leading } ?? self.own : self.own
+      return WriteForwardingVolume.forwardsToLeader ? self.state.withLock { $0.forwardingVolume } ?? self.own : self.own
     }
     guard let others, let directory = self.state.withLock({ $0.directories[generation] }) else {
       throw .sector(.unreachable(generation))
@@ -77,11 +77,11 @@ final class VolumeTable: Sendable {
   /// Registers a session at another cluster.
   func registerSession(_ session: [UInt8], of owner: TreePath, in volume: any Volume) async throws(SectorError) {
     let adoption = RegisteredSession(generation: volume.generation, session: session)
-    if self.state.withLock({ $0.adopted.contains(adoption) }) { return }
+    if self.state.withLock({ $0.registeredSessions.contains(adoption) }) { return }
     try await volume.registerForeign(session: session, owner: owner)
     self.state.withLock { state in
-      if state.adopted.count >= Self.registeredSessionsMax { state.adopted.removeAll() }
-      state.adopted.insert(adoption)
+      if state.registeredSessions.count >= Self.registeredSessionsMax { state.registeredSessions.removeAll() }
+      state.registeredSessions.insert(adoption)
     }
   }
 }

@@ -25,7 +25,7 @@ struct DirectoryWatch: Sendable {
   private let id: UInt64
   private var names: WatchedNames
   /// Inodes whose changes were reported before the watch has reached their log entries, with the last reported version.
-  private var reportedAhead: [FileID: Version] = [:]
+  private var versionsReportedEarly: [FileID: Version] = [:]
   /// Directories for which the caller got an `unwatched` event.
   private var unwatched: Set<FileID> = []
 
@@ -48,9 +48,9 @@ struct DirectoryWatch: Sendable {
   func covers(_ file: FileID) -> Bool { self.names.covers(file) }
 
   /// Directories that other clusters store.
-  var otherDirectories: Set<FileID> { self.names.otherDirectories }
+  var otherClusterDirectories: Set<FileID> { self.names.otherClusterDirectories }
   /// Everything else that other clusters store.
-  var otherFiles: Set<FileID> { self.names.otherFiles }
+  var otherClusterFiles: Set<FileID> { self.names.otherClusterFiles }
 
   /// Reads all names.
   ///
@@ -163,7 +163,7 @@ struct DirectoryWatch: Sendable {
       try await self.update(change.fileID, change, &results)
     }
     if results.hasChangedPermissions {
-      for directory in self.names.closedDirectories where results.listed[directory] == nil {
+      for directory in self.names.unlistableDirectories where results.listabilityByDirectory[directory] == nil {
         try await self.update(directory, nil, &results)
       }
     }
@@ -175,8 +175,8 @@ struct DirectoryWatch: Sendable {
 
   /// The versions of a change that were not reported yet; nil if there are none.
   private mutating func unreported(_ change: ChangedInode) -> ChangedInode? {
-    guard let reported = self.reportedAhead[change.fileID] else { return change }
-    if change.lastVersion >= reported { self.reportedAhead[change.fileID] = nil }
+    guard let reported = self.versionsReportedEarly[change.fileID] else { return change }
+    if change.lastVersion >= reported { self.versionsReportedEarly[change.fileID] = nil }
     guard change.lastVersion > reported else { return nil }
     var change = change
     change.firstVersion = max(change.firstVersion, reported.next)
@@ -188,11 +188,11 @@ struct DirectoryWatch: Sendable {
   private mutating func noteReported(_ file: FileID, through version: Version) {
     // Entries of inodes that never change again would remain forever, so remove all when there are many. Then some
     // events may be repeated.
-    if self.reportedAhead.count >= Self.reportedAheadMax { self.reportedAhead = [:] }
-    self.reportedAhead[file] = version
+    if self.versionsReportedEarly.count >= Self.versionsReportedEarlyMax { self.versionsReportedEarly = [:] }
+    self.versionsReportedEarly[file] = version
   }
 
-  private static let reportedAheadMax = 4_096
+  private static let versionsReportedEarlyMax = 4_096
 
   /// Information about the changes since the position at which an earlier watch has ended.
   struct Resumption: Sendable {
@@ -205,7 +205,7 @@ struct DirectoryWatch: Sendable {
     let resumption: Resumption?
     var events: [WatchEvent] = []
     /// The directories that were read, and whether the caller may list them.
-    var listed: [FileID: Bool] = [:]
+    var listabilityByDirectory: [FileID: Bool] = [:]
     var added: [WatchedNames.NameChange] = []
     var removed: [WatchedNames.NameChange] = []
     /// Whether the attributes of a directory were set. This can change whether the caller may list the directories
@@ -220,13 +220,13 @@ struct DirectoryWatch: Sendable {
     let listing = try await self.list(directory, after: self.names.contentVersion(of: directory))
     switch listing {
     case .closed:
-      results.listed[directory] = false
+      results.listabilityByDirectory[directory] = false
       self.names.close(directory)
     case .unwatched:
-      results.listed[directory] = false
+      results.listabilityByDirectory[directory] = false
       self.reportUnwatched(directory, into: &results.events)
     case .names(let record, let entries):
-      results.listed[directory] = true
+      results.listabilityByDirectory[directory] = true
       self.unwatched.remove(directory)
       if let change, record.attributes.part.version >= change.firstVersion { results.hasChangedPermissions = true }
       let version = record.content.part.version
@@ -313,10 +313,10 @@ struct DirectoryWatch: Sendable {
   ) async throws(FilesystemError) {
     var names: [(path: TreePath, type: FileType)] = []
     for location in self.names.locations(of: change.fileID) {
-      if results.listed[location.directory] == nil {
-        results.listed[location.directory] = try await self.isListable(location.directory)
+      if results.listabilityByDirectory[location.directory] == nil {
+        results.listabilityByDirectory[location.directory] = try await self.isListable(location.directory)
       }
-      guard results.listed[location.directory] == true, let inode = self.names.inode(at: location),
+      guard results.listabilityByDirectory[location.directory] == true, let inode = self.names.inode(at: location),
         let path = self.names.path(of: location)
       else { continue }
       names.append((path, inode.type))

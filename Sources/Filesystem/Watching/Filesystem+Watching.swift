@@ -194,14 +194,14 @@ private struct Watch {
   /// Whether any names in the cluster may have been removed or renamed by these changes.
   private func mayHaveRemovedNames(_ batch: ChangeFeed.Batch) async throws(FilesystemError) -> Bool {
     // This process does not know the log of other clusters.
-    if self.directory?.otherDirectories.isEmpty == false { return true }
+    if self.directory?.otherClusterDirectories.isEmpty == false { return true }
     var firstVersions: [InodeNumber: Version] = [:]
     for change in batch.changes {
       if change.version == .absent { return true }
       if firstVersions[change.inode] == nil { firstVersions[change.inode] = change.version }
     }
     guard firstVersions.count <= Self.resumedInodesMax else { return true }
-    return try await self.reading { () async throws(FilesystemError) -> Bool in
+    return try await self.withConfirmedReads { () async throws(FilesystemError) -> Bool in
       for (inode, firstVersion) in firstVersions where firstVersion > 1 {
         let file = FileID(generation: self.member.generation, inode: inode)
         guard let record = try await self.filesystem.newestRecord(file) else { return true }
@@ -221,7 +221,7 @@ private struct Watch {
   /// Reads the watched file, or all watched names.
   private mutating func load() async throws(FilesystemError) -> [WatchEvent] {
     let path = self.request.path
-    return try await self.reading { () async throws(FilesystemError) -> [WatchEvent] in
+    return try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
       // Wait until this member has applied all changes that were acknowledged before this call.
       try await self.filesystem.waitUntilCurrent()
       self.logIndex = self.member.changeFeed.lastIndex
@@ -274,7 +274,7 @@ private struct Watch {
       changes += try await self.changesInOtherClusters(countMax: WatchLimits.otherClusterInodesPerCheckMax)
       // Read the path from time to time even if nothing has changed. If this member has lost contact with the others,
       // the read fails, and the caller continues at another member.
-      let isDue = self.lastPathCheckTime + WatchLimits.pathInterval <= .now
+      let isDue = self.lastPathCheckTime + WatchLimits.pathCheckInterval <= .now
       mustCheck = mustCheck || isDue || self.lastCheckedIndex != self.logIndex
       if mustCheck { self.lastPathCheckTime = .now }
       self.lastCheckedIndex = self.logIndex
@@ -284,7 +284,7 @@ private struct Watch {
       if !events.isEmpty { return self.report(events) }
     }
     let events = try await self.events(for: changes)
-    let isDue = self.filesystem.now() - self.lastReportTime >= WatchLimits.positionInterval && !batch.changes.isEmpty
+    let isDue = self.filesystem.now() - self.lastReportTime >= WatchLimits.idlePositionReportInterval && !batch.changes.isEmpty
     return events.isEmpty && !isDue ? nil : self.report(events)
   }
 
@@ -333,12 +333,12 @@ private struct Watch {
         defer { self.directory = watch }
         // If the leader changes, this runs twice. Events from the first time remain valid, because they are about
         // committed data.
-        try await self.reading { () async throws(FilesystemError) in
+        try await self.withConfirmedReads { () async throws(FilesystemError) in
           events += try await watch.events(for: changes, resuming: resumption)
         }
       } else if var watch = self.file {
         defer { self.file = watch }
-        try await self.reading { () async throws(FilesystemError) in
+        try await self.withConfirmedReads { () async throws(FilesystemError) in
           events += try await watch.events(resuming: resumption == nil ? [] : changes)
         }
       }
@@ -350,7 +350,7 @@ private struct Watch {
 
   /// Runs `body`, and confirms once for all of its reads that they were not stale. During an election, waits for the
   /// next leader.
-  private func reading<Value>(
+  private func withConfirmedReads<Value>(
     _ body: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
     try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in

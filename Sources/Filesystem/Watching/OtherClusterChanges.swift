@@ -42,7 +42,7 @@ struct OtherClusterChanges: Sendable {
     in watch: DirectoryWatch, countMax: Int, isFirst: Bool, _ filesystem: Filesystem
   ) async throws(FilesystemError) -> [ChangedInode] {
     var changes: [ChangedInode] = []
-    for file in self.directories.next(of: watch.otherDirectories, countMax: countMax) {
+    for file in self.directories.next(of: watch.otherClusterDirectories, countMax: countMax) {
       guard let record = try await Self.record(of: file, in: filesystem) else { continue }
       let known = self.directories.versions.updateValue(record.version, forKey: file)
       if !isFirst, let change = self.change(of: record, since: known) {
@@ -54,7 +54,7 @@ struct OtherClusterChanges: Sendable {
         changes.append(ChangedInode(fileID: file, firstVersion: next, lastVersion: next))
       }
     }
-    for file in self.files.next(of: watch.otherFiles, countMax: countMax) {
+    for file in self.files.next(of: watch.otherClusterFiles, countMax: countMax) {
       guard let record = try await Self.record(of: file, in: filesystem) else { continue }
       let known = self.files.versions.updateValue(record.version, forKey: file)
       if !isFirst, let change = self.change(of: record, since: known) { changes.append(change) }

@@ -61,9 +61,9 @@ package enum WatchLimits {
   /// After each change, a watch reads all names of the directory again, which takes a second in a very large one.
   static let pauseMax = Duration.seconds(2)
   /// How often to read the path if nothing has changed.
-  static let pathInterval = Duration.seconds(10)
+  static let pathCheckInterval = Duration.seconds(10)
   /// How often the caller gets a new position if it gets no events, so that it can continue later. In nanoseconds.
-  static let positionInterval: Int64 = 15_000_000_000
+  static let idlePositionReportInterval: Int64 = 15_000_000_000
   /// Inodes of other clusters to read in one interval.
   static let otherClusterInodesPerCheckMax = 256
   /// The largest expected difference between the clocks of two clusters, in nanoseconds.

@@ -44,9 +44,9 @@ struct WatchedNames: Sendable {
   private(set) var count = 0
   private let generation: Generation
   /// Directories that other clusters store.
-  private(set) var otherDirectories: Set<FileID> = []
+  private(set) var otherClusterDirectories: Set<FileID> = []
   /// Everything else that other clusters store.
-  private(set) var otherFiles: Set<FileID> = []
+  private(set) var otherClusterFiles: Set<FileID> = []
 
   /// - Parameter generation: the generation of the process's own cluster.
   init(root: FileID, at path: TreePath, in generation: Generation) {
@@ -54,7 +54,7 @@ struct WatchedNames: Sendable {
     self.rootPath = path
     self.generation = generation
     self.directories[root] = Directory()
-    if root.generation != generation { self.otherDirectories.insert(root) }
+    if root.generation != generation { self.otherClusterDirectories.insert(root) }
   }
 
   // MARK: Looking up
@@ -76,7 +76,7 @@ struct WatchedNames: Sendable {
   }
 
   /// Watched directories whose names are unknown, because the caller could not list them.
-  var closedDirectories: [FileID] { self.directories.filter { $0.value.names == nil }.keys.sorted() }
+  var unlistableDirectories: [FileID] { self.directories.filter { $0.value.names == nil }.keys.sorted() }
 
   /// The path of a watched directory; nil if it is not watched.
   func path(of directory: FileID) -> TreePath? {
@@ -136,9 +136,9 @@ struct WatchedNames: Sendable {
       self.locations[item.inode.fileID, default: []].append(item.location)
       guard item.inode.fileID.generation != self.generation else { continue }
       if item.inode.type == .directory {
-        self.otherDirectories.insert(item.inode.fileID)
+        self.otherClusterDirectories.insert(item.inode.fileID)
       } else {
-        self.otherFiles.insert(item.inode.fileID)
+        self.otherClusterFiles.insert(item.inode.fileID)
       }
     }
     self.count += added.count - removed.count
@@ -151,8 +151,8 @@ struct WatchedNames: Sendable {
     remaining.removeAll { $0 == change.location }
     self.locations[change.inode.fileID] = remaining.isEmpty ? nil : remaining
     if remaining.isEmpty, change.inode.fileID.generation != self.generation {
-      self.otherDirectories.remove(change.inode.fileID)
-      self.otherFiles.remove(change.inode.fileID)
+      self.otherClusterDirectories.remove(change.inode.fileID)
+      self.otherClusterFiles.remove(change.inode.fileID)
     }
   }
 

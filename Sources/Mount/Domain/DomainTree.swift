@@ -38,7 +38,7 @@ package protocol DomainTree: Sendable {
     _ name: String, of path: PathAndFileID, _ change: ExtendedAttributeChange
   ) async throws -> FileInfo
   /// How long all files will certainly stay as they are. Then the kernel need not ask for attributes before each read.
-  var unchangedFor: Duration { get }
+  var guaranteedUnchangedDuration: Duration { get }
   /// The free space where a path is stored.
   func filesystemStatus(_ path: PathAndFileID) async throws -> FilesystemStatus
 
@@ -58,7 +58,7 @@ extension DomainFile {
 }
 
 extension DomainTree {
-  package var unchangedFor: Duration { .zero }
+  package var guaranteedUnchangedDuration: Duration { .zero }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File {
     try await self.open(path, writes: writes, creation: nil)

@@ -63,7 +63,7 @@ extension MountedTree {
     guard info.size > 0, info.size <= MountLimits.formerContentSizeMax,
       info.size <= UInt64(max(self.cacheMemoryUsage.remainingByteCount, 0)), let path = try? self.path(of: node),
       let room = try? await self.tree.filesystemStatus(path),
-      room.limits.contains(where: { !$0.isCounting && $0.availableByteCount < MountLimits.scarceByteCount })
+      room.limits.contains(where: { !$0.isCounting && $0.availableByteCount < MountLimits.lowSpaceByteThreshold })
     else { return nil }
     var bytes: [UInt8] = []
     while UInt64(bytes.count) < info.size {

@@ -36,7 +36,7 @@ final class ReopenableFile<File: DomainFile>: Sendable {
   /// Whether the file was opened for writing.
   let isOpenForWriting: Bool
   private let state: Mutex<State>
-  private let openNow: @Sendable (_ former: File?) async throws -> File
+  private let openDomainFile: @Sendable (_ former: File?) async throws -> File
   private let backgroundWork: BackgroundWork
   private let isBackgroundWorkRunning = Atomic(false)
 
@@ -51,7 +51,7 @@ final class ReopenableFile<File: DomainFile>: Sendable {
     self.isOpenForWriting = writes
     self.state = Mutex(State(file: file))
     self.backgroundWork = backgroundWork
-    self.openNow = open
+    self.openDomainFile = open
   }
 
   /// Whether the domain knows that the file is open, so that it stays usable without a name.
@@ -161,9 +161,9 @@ final class ReopenableFile<File: DomainFile>: Sendable {
   }
 
   private func openFile(after former: File?) async throws -> File {
-    if self.state.withLock({ $0.hasLostLocks }) { throw Self.lostLocks }
+    if self.state.withLock({ $0.hasLostLocks }) { throw Self.lostLocksError }
     let file: File
-    do { file = try await self.openNow(former) } catch {
+    do { file = try await self.openDomainFile(former) } catch {
       // The program has the file open, so errors about its name or permissions would be misleading.
       guard [EACCES, ENOENT, ESTALE].contains(MountErrno(error).errorNumber) else { throw error }
       throw MountErrno(EIO, "no process has the file open any more, and by its name it is not to be had")
@@ -207,12 +207,12 @@ final class ReopenableFile<File: DomainFile>: Sendable {
           throw error
         }
         self.state.withLock { $0.hasLostLocks = !$0.locks.isEmpty }
-        throw Self.lostLocks
+        throw Self.lostLocksError
       }
     }
   }
 
-  private static var lostLocks: MountErrno { MountErrno(EIO, "locks of the program were lost") }
+  private static var lostLocksError: MountErrno { MountErrno(EIO, "locks of the program were lost") }
 
   // MARK: Locks
 

@@ -33,7 +33,7 @@ extension LockTable {
     var next = [first]
     var processes: Set<FUSELockOwner> = []
     while let wait = next.popLast(), processes.count < Self.deadlockCheckProcessCountMax {
-      for holder in self.holders.values where Self.isInTheWay(holder, of: wait) {
+      for holder in self.holders.values where Self.isBlocker(holder, of: wait) {
         // A process has the same number for all files.
         let process = holder.owner.number
         if process == first.owner.number { return true }
@@ -44,7 +44,7 @@ extension LockTable {
     return false
   }
 
-  private static func isInTheWay(_ holder: Holder, of wait: Wait) -> Bool {
+  private static func isBlocker(_ holder: Holder, of wait: Wait) -> Bool {
     !holder.owner.isFlock && holder.owner.node == wait.owner.node && holder.owner != wait.owner
       && holder.file.grantedLocks.conflict(with: wait.kind, wait.range) != nil
   }

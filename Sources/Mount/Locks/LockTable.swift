@@ -18,24 +18,24 @@ struct LockTable<File: DomainFile>: Sendable {
     let owner: Owner
     let file: ReopenableFile<File>
     /// Whether the file was opened only for the locks.
-    let isSeparate: Bool
+    let isOpenedOnlyForLocks: Bool
     /// The handle through which the program requested its first lock.
     let handle: FUSEHandle
     let pid: UInt32
     let ranges = Mutex(LockRanges())
     /// Restores the owner's previous locks after an abandoned request.
-    let restoration = Mutex<Task<Void, Never>?>(nil)
+    let lockRollbackTask = Mutex<Task<Void, Never>?>(nil)
 
-    init(_ owner: Owner, _ file: ReopenableFile<File>, isSeparate: Bool, by handle: FUSEHandle, pid: UInt32) {
+    init(_ owner: Owner, _ file: ReopenableFile<File>, isOpenedOnlyForLocks: Bool, by handle: FUSEHandle, pid: UInt32) {
       self.owner = owner
       self.file = file
-      self.isSeparate = isSeparate
+      self.isOpenedOnlyForLocks = isOpenedOnlyForLocks
       self.handle = handle
       self.pid = pid
     }
 
     /// Waits until the previous locks are restored, so that this cannot undo the next request.
-    func waitForLockRollback() async { await self.restoration.withLock { $0 }?.value }
+    func waitForLockRollback() async { await self.lockRollbackTask.withLock { $0 }?.value }
   }
 
   private(set) var holders: [Owner: Holder] = [:]

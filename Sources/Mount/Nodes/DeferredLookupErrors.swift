@@ -12,7 +12,7 @@ struct DeferredLookupErrors: Sendable {
   private struct Failure {
     let node: FUSENode
     let number: Int32
-    let end: Instant
+    let expiry: Instant
   }
 
   /// Maximum time between the lookup and the next request of the same call, on a busy machine.
@@ -27,17 +27,17 @@ struct DeferredLookupErrors: Sendable {
   mutating func recordFailure(_ node: FUSENode, _ number: Int32, by thread: UInt32, at now: Instant) {
     if thread == 0 { return }
     if self.failuresByThread.count >= Self.countMax {
-      self.failuresByThread = self.failuresByThread.filter { $0.value.end > now }
+      self.failuresByThread = self.failuresByThread.filter { $0.value.expiry > now }
     }
     if self.failuresByThread.count >= Self.countMax { return }
-    self.failuresByThread[thread] = Failure(node: node, number: number, end: now + Self.errorLifetime)
+    self.failuresByThread[thread] = Failure(node: node, number: number, expiry: now + Self.errorLifetime)
   }
 
   /// The error of the lookup before this request, if the request must fail with it. Call this for each request.
   mutating func takeFailure(for request: FUSERequest, at now: Instant) -> Int32? {
     guard !self.failuresByThread.isEmpty,
       let failure = self.failuresByThread.removeValue(forKey: request.callingThreadID),
-      failure.node == request.node, now < failure.end, !request.operation.usesOpenFile
+      failure.node == request.node, now < failure.expiry, !request.operation.usesOpenFile
     else { return nil }
     return failure.number
   }

@@ -37,7 +37,7 @@ package struct NodeTable: Sendable {
     /// Whether this is a directory, which has only one name.
     let isDirectory: Bool
     /// Where the file was seen, the latest place first. Empty if its names are gone or unknown.
-    var places: [EntryName] = []
+    var knownNames: [EntryName] = []
     /// The path of the file when its last known name was removed.
     var formerPath: TreePath?
     /// The size at the last lookup.
@@ -49,14 +49,14 @@ package struct NodeTable: Sendable {
     var pages = CachedPages.nothing
     /// The end of the contents that the kernel was given, or that programs have written. In a page that reaches
     /// further, the rest is only padding. Nil if the kernel never got contents.
-    var cachedEnd: UInt64?
+    var cachedContentEndOffset: UInt64?
     /// Number of lookups of this node that the kernel has not taken back.
     var lookupCount: UInt64 = 0
     /// Number of known names of other nodes in this directory.
     var childCount = 0
 
     mutating func replace(_ place: EntryName, with other: EntryName) {
-      if let index = self.places.firstIndex(of: place) { self.places[index] = other }
+      if let index = self.knownNames.firstIndex(of: place) { self.knownNames[index] = other }
     }
   }
 
@@ -92,7 +92,7 @@ package struct NodeTable: Sendable {
   package func node(at place: EntryName) -> FUSENode? { self.nodesByName[place] }
 
   /// Where a file was last seen; nil for the root, and if its names are gone.
-  package func entryName(of node: FUSENode) -> EntryName? { self.nodes[node]?.places.first }
+  package func entryName(of node: FUSENode) -> EntryName? { self.nodes[node]?.knownNames.first }
 
   /// The path of a file, by the place where it was last seen.
   ///
@@ -102,7 +102,7 @@ package struct NodeTable: Sendable {
     var names: [PathComponent] = []
     var (node, byteCount) = (node, 0)
     while node != .root {
-      guard let place = self.nodes[node]?.places.first else { throw MountErrno(ESTALE) }
+      guard let place = self.nodes[node]?.knownNames.first else { throw MountErrno(ESTALE) }
       names.append(place.name)
       byteCount += place.name.bytes.count + 1
       // This also ends a cycle, which can appear when other clients have moved directories.
@@ -147,7 +147,7 @@ package struct NodeTable: Sendable {
         // Directories that other clients have moved can seem to contain each other.
         return (file, self.mountedDirectory, true)
       }
-      guard let place = present.places.first else {
+      guard let place = present.knownNames.first else {
         (base, isLost) = (present.formerPath ?? self.mountedDirectory, true)
         break
       }
@@ -195,12 +195,12 @@ package struct NodeTable: Sendable {
   }
 
   private mutating func add(_ place: EntryName, to node: FUSENode) {
-    guard let present = self.nodes[node], present.places.first != place else { return }
-    let former = present.places
+    guard let present = self.nodes[node], present.knownNames.first != place else { return }
+    let former = present.knownNames
     // Count the new place before removing others, which may be the last reason to keep the directory.
     if !former.contains(place) { self.nodes[place.directory]?.childCount += 1 }
     let kept = present.isDirectory ? [] : former.filter { $0 != place }.prefix(MountLimits.knownNamesPerFileMax - 1)
-    self.nodes[node]?.places = [place] + kept
+    self.nodes[node]?.knownNames = [place] + kept
     self.nodes[node]?.formerPath = nil
     self.nodesByName[place] = node
     for other in former where other != place && !kept.contains(other) { self.forgetName(other) }
@@ -210,8 +210,8 @@ package struct NodeTable: Sendable {
   package mutating func removeName(_ place: EntryName) {
     guard let node = self.nodesByName[place] else { return }
     let path = try? self.lastKnownPath(of: node).1
-    self.nodes[node]?.places.removeAll { $0 == place }
-    if self.nodes[node]?.places.isEmpty ?? false { self.nodes[node]?.formerPath = path }
+    self.nodes[node]?.knownNames.removeAll { $0 == place }
+    if self.nodes[node]?.knownNames.isEmpty ?? false { self.nodes[node]?.formerPath = path }
     self.forgetName(place)
     self.freeIfUnused(node)
   }
@@ -252,7 +252,7 @@ package struct NodeTable: Sendable {
   // MARK: The kernel's cache
 
   /// Whether the kernel has cached contents of a file, all of this version.
-  package func hasOnlyPages(of node: FUSENode, version: UInt64) -> Bool {
+  package func hasPagesOfSingleVersion(of node: FUSENode, version: UInt64) -> Bool {
     if case .version(version, _)? = self.nodes[node]?.pages { true } else { false }
   }
 
@@ -273,7 +273,7 @@ package struct NodeTable: Sendable {
   /// memory. The kernel writes such a page up to the present end of the file. If the file was shorter when the page was
   /// read, the rest is zeros, and other machines may have written there since.
   package func byteCountWithoutPadding(of write: FUSEWrite, _ node: FUSENode) -> Int {
-    guard write.isFromCache, let end = self.nodes[node]?.cachedEnd else { return write.bytes.count }
+    guard write.isFromCache, let end = self.nodes[node]?.cachedContentEndOffset else { return write.bytes.count }
     return Int(min(UInt64(write.bytes.count), max(end, write.offset) - write.offset))
   }
 
@@ -281,13 +281,13 @@ package struct NodeTable: Sendable {
   ///
   /// - Parameter isEnd: whether the file ends there.
   package mutating func recordCachedEnd(upTo offset: UInt64, isEnd: Bool = false, of node: FUSENode) {
-    let known = self.nodes[node]?.cachedEnd
-    self.nodes[node]?.cachedEnd = isEnd ? offset : max(known ?? 0, offset)
+    let known = self.nodes[node]?.cachedContentEndOffset
+    self.nodes[node]?.cachedContentEndOffset = isEnd ? offset : max(known ?? 0, offset)
   }
 
   /// Notes that the kernel was given contents of one version; nil for contents that a program has written.
   package mutating func recordCachedContents(_ version: UInt64?, _ range: Range<UInt64> = 0..<0, of node: FUSENode) {
-    guard let version, !self.hasPages(of: node) || self.hasOnlyPages(of: node, version: version) else {
+    guard let version, !self.hasPages(of: node) || self.hasPagesOfSingleVersion(of: node, version: version) else {
       self.nodes[node]?.pages = .mixed
       return
     }
@@ -311,6 +311,6 @@ package struct NodeTable: Sendable {
     guard let unused = self.nodes[node], unused.lookupCount == 0, unused.childCount == 0 else { return }
     self.nodes[node] = nil
     self.nodesByFile[unused.file] = nil
-    for place in unused.places { self.forgetName(place) }
+    for place in unused.knownNames { self.forgetName(place) }
   }
 }

@@ -13,7 +13,7 @@ struct RecentLookupAttributes: Sendable {
   private struct Found {
     let node: FUSENode
     let attributes: FUSEAttributes
-    let end: Instant
+    let expiry: Instant
   }
 
   /// Maximum time between the kernel's two requests.
@@ -27,18 +27,18 @@ struct RecentLookupAttributes: Sendable {
     // Unknown threads cannot be distinguished.
     if thread == 0 { return }
     if self.foundByThread.count >= Self.countMax {
-      self.foundByThread = self.foundByThread.filter { $0.value.end > now }
+      self.foundByThread = self.foundByThread.filter { $0.value.expiry > now }
     }
     if self.foundByThread.count >= Self.countMax { return }
     self.foundByThread[thread] = Found(
-      node: entry.node, attributes: entry.attributes, end: now + Self.attributeRequestDelayMax)
+      node: entry.node, attributes: entry.attributes, expiry: now + Self.attributeRequestDelayMax)
   }
 
   /// The attributes that a thread asks for, if it is still in the same call. Call this for each request of a thread.
   ///
   /// - Parameter node: nil if the request is not for attributes.
   mutating func takeAttributes(_ node: FUSENode?, by thread: UInt32, at now: Instant) -> FUSEAttributes? {
-    guard let found = self.foundByThread.removeValue(forKey: thread), found.node == node, now < found.end else {
+    guard let found = self.foundByThread.removeValue(forKey: thread), found.node == node, now < found.expiry else {
       return nil
     }
     return found.attributes

@@ -16,10 +16,10 @@ package final class DomainReachability: Sendable {
     /// When `isReachable` changed last.
     var since = Timestamp.now
     /// The start times of the running operations.
-    var pending: [UInt64: ContinuousClock.Instant] = [:]
+    var operationStartTimes: [UInt64: ContinuousClock.Instant] = [:]
     var lastNumber: UInt64 = 0
     /// When a check or an operation last ended.
-    var lastResult = ContinuousClock.now
+    var lastResultTime = ContinuousClock.now
     /// The running check, which several callers can await.
     var check: Task<Bool, Never>?
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
@@ -57,8 +57,8 @@ package final class DomainReachability: Sendable {
   func needsCheck(at now: ContinuousClock.Instant) -> Bool {
     self.state.withLock { state in
       if !state.isReachable { return true }
-      let elapsed = now - state.lastResult
-      guard let oldest = state.pending.values.min() else { return elapsed >= Self.idleInterval }
+      let elapsed = now - state.lastResultTime
+      guard let oldest = state.operationStartTimes.values.min() else { return elapsed >= Self.idleInterval }
       return elapsed >= Self.slowOperationThreshold && now - oldest >= Self.slowOperationThreshold
     }
   }
@@ -82,7 +82,7 @@ package final class DomainReachability: Sendable {
   private func finishCheck(_ isReachable: Bool) {
     let (hasChanged, waiters) = self.state.withLock { state in
       state.check = nil
-      state.lastResult = .now
+      state.lastResultTime = .now
       let hasChanged = state.isReachable != isReachable
       if hasChanged { (state.isReachable, state.since) = (isReachable, .now) }
       if isReachable { return (hasChanged, [CheckedContinuation<Void, Never>]()) }
@@ -125,13 +125,13 @@ package final class DomainReachability: Sendable {
   func trackingDuration<Result>(_ operation: () async throws -> Result) async throws -> Result {
     let number = self.state.withLock { state in
       state.lastNumber += 1
-      state.pending[state.lastNumber] = .now
+      state.operationStartTimes[state.lastNumber] = .now
       return state.lastNumber
     }
     defer {
       self.state.withLock { state in
-        state.pending[number] = nil
-        if state.isReachable { state.lastResult = .now }
+        state.operationStartTimes[number] = nil
+        if state.isReachable { state.lastResultTime = .now }
       }
     }
     return try await operation()

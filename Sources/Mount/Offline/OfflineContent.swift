@@ -15,7 +15,7 @@ struct OfflineHeader: Sendable {
   let key: SymmetricKey
   let bytes: [UInt8]
   /// Offset of the first frame after the header.
-  let end: UInt64
+  let firstFrameOffset: UInt64
 
   /// Reads the header of an object. Throws `OfflineStoreError.damaged` if it is not valid.
   init(of object: OfflineObject, in file: OfflineDescriptor, _ cipher: OfflineCipher) throws {
@@ -31,7 +31,7 @@ struct OfflineHeader: Sendable {
       throw OfflineStoreError.damaged
     }
     self.bytes = bytes
-    self.end = UInt64(prefix.count + byteCount)
+    self.firstFrameOffset = UInt64(prefix.count + byteCount)
   }
 
   /// Writes the header of a new object to an empty file.
@@ -44,7 +44,7 @@ struct OfflineHeader: Sendable {
     let byteCount = withUnsafeBytes(of: UInt32(sealed.count).bigEndian) { Array($0) }
     let whole = Self.format + salt + byteCount + sealed
     try file.write(whole, at: 0)
-    self.end = UInt64(whole.count)
+    self.firstFrameOffset = UInt64(whole.count)
   }
 
   static func byteCount(ofObjectWith headerByteCount: Int) -> UInt64 {
@@ -53,7 +53,7 @@ struct OfflineHeader: Sendable {
 
   /// Offset of a frame; the first one after the header has the number 1.
   func offset(ofFrame number: UInt64) -> UInt64 {
-    self.end + (number - 1) * UInt64(OfflineCipher.frameByteCount + OfflineCipher.tagByteCount)
+    self.firstFrameOffset + (number - 1) * UInt64(OfflineCipher.frameByteCount + OfflineCipher.tagByteCount)
   }
 }
 
@@ -169,7 +169,7 @@ final class OfflineContentWriter: Sendable {
     try self.state.withLock { state in
       try self.writeFrames(&state, isEnd: true)
       // An interrupted attempt can have written more.
-      try self.file.truncate(to: OfflineContentWriter.storedByteCount(self.info.size, headerEnd: self.header.end))
+      try self.file.truncate(to: OfflineContentWriter.storedByteCount(self.info.size, headerEnd: self.header.firstFrameOffset))
     }
     try self.file.synchronize()
     try self.commit()

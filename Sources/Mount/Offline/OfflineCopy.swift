@@ -176,7 +176,7 @@ package final class OfflineCopy: Sendable {
   // MARK: Cleaning up
 
   /// The number of files in the copy, and of those without content.
-  struct Survey: Hashable, Sendable {
+  struct FileCounts: Hashable, Sendable {
     var fileCount = 0
     var missingCount = 0
     /// The number of removed objects.
@@ -184,9 +184,9 @@ package final class OfflineCopy: Sendable {
   }
 
   /// Counts the files in all directories of the copy, and removes objects that are in none of them. Blocks.
-  func removeUnused() throws -> Survey {
-    var (survey, names, seen) = (Survey(), Set<String>(), Set<FileID>())
-    guard let root = try self.rootID() else { return survey }
+  func removeUnused() throws -> FileCounts {
+    var (fileCounts, names, seen) = (FileCounts(), Set<String>(), Set<FileID>())
+    guard let root = try self.rootID() else { return fileCounts }
     names.insert(self.store.fileName(of: .root))
     var queue = [root]
     while let id = queue.popLast() {
@@ -197,14 +197,14 @@ package final class OfflineCopy: Sendable {
         if entry.type == .directory {
           queue.append(entry.id)
         } else if entry.hasContent, seen.insert(entry.id).inserted {
-          survey.fileCount += 1
+          fileCounts.fileCount += 1
           names.insert(self.store.fileName(of: .content(entry.id)))
-          if !self.store.contains(.content(entry.id)) { survey.missingCount += 1 }
+          if !self.store.contains(.content(entry.id)) { fileCounts.missingCount += 1 }
         }
       }
     }
-    survey.removedCount = try self.store.removeAll(except: names)
-    return survey
+    fileCounts.removedCount = try self.store.removeAll(except: names)
+    return fileCounts
   }
 }
 

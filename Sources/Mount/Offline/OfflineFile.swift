@@ -32,11 +32,11 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   }
 
   /// Whether the copy must not replace this file.
-  var staysInDomain: Bool { self.writes || self.usesLocks.load(ordering: .relaxed) }
+  var requiresLiveFile: Bool { self.writes || self.usesLocks.load(ordering: .relaxed) }
 
   package var isLost: Bool { self.live?.isLost ?? self.reachability.isReachable }
 
-  private static var lost: BlocktreeError {
+  private static var reopenRequiredError: BlocktreeError {
     BlocktreeError(code: .notFound, reason: .noSuchActor, message: "The connection was lost, or has returned.")
   }
 
@@ -44,15 +44,15 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
     _ ask: @escaping @Sendable (Live) async throws -> Result, offline: (OfflineContent) async throws -> Result
   ) async throws -> Result {
     guard let live = self.live else {
-      guard !self.reachability.isReachable, let content = self.content else { throw Self.lost }
+      guard !self.reachability.isReachable, let content = self.content else { throw Self.reopenRequiredError }
       do { return try await offline(content) } catch OfflineStoreError.damaged {
         throw MountErrno(EIO, "the copy is damaged")
       }
     }
-    if self.staysInDomain { return try await self.reachability.trackingDuration { try await ask(live) } }
-    guard self.reachability.isReachable else { throw Self.lost }
+    if self.requiresLiveFile { return try await self.reachability.trackingDuration { try await ask(live) } }
+    guard self.reachability.isReachable else { throw Self.reopenRequiredError }
     do { return try await self.reachability.whileReachable { try await ask(live) } } catch is DomainUnreachable {
-      throw Self.lost
+      throw Self.reopenRequiredError
     }
   }
 
@@ -94,7 +94,7 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   // MARK: Changes
 
   private func requireLive() throws -> Live {
-    guard let live = self.live else { throw self.reachability.isReachable ? Self.lost : MountErrno(EROFS) }
+    guard let live = self.live else { throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(EROFS) }
     return live
   }
 
@@ -131,7 +131,7 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   // Refuse locks without a connection: other machines would not respect them.
 
   private func requireLockable() throws -> Live {
-    guard let live = self.live else { throw self.reachability.isReachable ? Self.lost : MountErrno(ENOLCK) }
+    guard let live = self.live else { throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(ENOLCK) }
     return live
   }
 

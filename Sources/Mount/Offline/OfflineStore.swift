@@ -39,7 +39,7 @@ package final class OfflineStore: Sendable {
   private static let objects = "objects"
   private static let unfinished = "unfinished"
   /// Space that is reserved for the names in directories, and not used for contents.
-  private static let nameByteCountMin: UInt64 = 256 << 20
+  private static let directoryReserveByteCount: UInt64 = 256 << 20
 
   /// The folder of this machine.
   package let directory: String
@@ -125,7 +125,7 @@ package final class OfflineStore: Sendable {
 
   /// The bytes of an object; nil if it does not exist, or was damaged.
   func read(_ object: OfflineObject) throws -> [UInt8]? {
-    try self.readable(object) { try OfflineHeader(of: object, in: $0, self.cipher).bytes }
+    try self.openRemovingIfDamaged(object) { try OfflineHeader(of: object, in: $0, self.cipher).bytes }
   }
 
   /// Writes or replaces an object.
@@ -148,7 +148,7 @@ package final class OfflineStore: Sendable {
 
   /// The stored version of a file; nil if there is none, or if it was damaged.
   func content(of id: FileID) throws -> OfflineContent? {
-    try self.readable(.content(id)) { try OfflineContent(of: id, in: $0, self.cipher) }
+    try self.openRemovingIfDamaged(.content(id)) { try OfflineContent(of: id, in: $0, self.cipher) }
   }
 
   /// Begins to write a version of a file, or continues an interrupted attempt. There may be only one writer for each
@@ -205,7 +205,7 @@ package final class OfflineStore: Sendable {
     "\(self.directory)/\(Self.objects)/\(self.cipher.fileName(of: object))"
   }
 
-  private func readable<Result>(
+  private func openRemovingIfDamaged<Result>(
     _ object: OfflineObject, _ body: (OfflineDescriptor) throws -> Result
   ) throws -> Result? {
     let path = self.path(of: object)
@@ -225,7 +225,7 @@ package final class OfflineStore: Sendable {
   /// - Parameter isContent: whether the object is the content of a file. Contents leave some space for names, so that
   ///   directories can still be updated when the store is full.
   private func reserve(_ byteCount: UInt64, for name: String, isContent: Bool) throws(OfflineStoreError) {
-    let limit = self.space.byteCountMax - (isContent ? min(self.space.byteCountMax / 10, Self.nameByteCountMin) : 0)
+    let limit = self.space.byteCountMax - (isContent ? min(self.space.byteCountMax / 10, Self.directoryReserveByteCount) : 0)
     let freeMin = isContent ? self.space.freeByteCountMin : self.space.freeByteCountMin / 2
     let present = Self.byteCount("\(self.directory)/\(Self.unfinished)/\(name)")
     let free = self.freeByteCount()

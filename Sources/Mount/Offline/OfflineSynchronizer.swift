@@ -17,11 +17,11 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   private struct State {
     var work = OfflineWork()
-    var survey = OfflineCopy.Survey()
+    var fileCounts = OfflineCopy.FileCounts()
     /// Files that do not fit.
     var tooLarge: Set<FileID> = []
     /// Whether the log already says why files do not fit.
-    var hasNotedSpace = false
+    var hasLoggedLackOfSpace = false
     var upToDateAt: Timestamp?
     /// Directories to watch, apart from the mounted one.
     var newWatches: [TreePath] = []
@@ -68,7 +68,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     return self.state.withLock { state in
       OfflineStatus(
         isReachable: isReachable, since: since.description, upToDateAt: state.upToDateAt?.description,
-        fileCount: state.survey.fileCount, keptFileCount: state.survey.fileCount - state.survey.missingCount,
+        fileCount: state.fileCounts.fileCount, keptFileCount: state.fileCounts.fileCount - state.fileCounts.missingCount,
         waitingFileCount: state.work.waitingCount, tooLargeFileCount: state.tooLarge.count,
         byteCount: self.copy.store.byteCount, byteCountMax: self.copy.store.space.byteCountMax)
     }
@@ -78,13 +78,13 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   package func run() async {
     await self.cleanUp()
     await withDiscardingTaskGroup { group in
-      group.addTask { await self.follow(self.copy.root) }
-      group.addTask { await self.followConnection() }
+      group.addTask { await self.watchDirectory(self.copy.root) }
+      group.addTask { await self.observeReachability() }
       group.addTask { await self.scanRegularly() }
       for await _ in self.wakeups {
         while !Task.isCancelled, self.reachability.isReachable {
           for path in self.state.withLock({ $0.newWatches.take() }) {
-            group.addTask { await self.follow(path) }
+            group.addTask { await self.watchDirectory(path) }
           }
           while let transfer = self.state.withLock({ $0.work.nextTransfer() }) {
             group.addTask { await self.run(transfer) }
@@ -113,7 +113,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     while (try? await Task.sleep(for: Self.scanInterval)) != nil { self.addScan(of: self.copy.root) }
   }
 
-  private func followConnection() async {
+  private func observeReachability() async {
     for await isReachable in self.reachability.changes {
       if isReachable {
         self.note("\(self.copy.root): a process can be reached again; the folder shows the domain")
@@ -127,7 +127,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   // MARK: Changes
 
   /// Watches a directory until the task is cancelled, or until a directory below the mounted one is removed or renamed.
-  private func follow(_ path: TreePath) async {
+  private func watchDirectory(_ path: TreePath) async {
     let isRoot = path == self.copy.root
     var pause = Self.retryPause
     var isFirstScan = true
@@ -285,7 +285,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         retry?.interruptionCount += 1
       }
     } catch let error as OfflineStoreError where error == .limitReached || error == .diskFull {
-      self.noteSpace(error, transfer.id)
+      self.recordLackOfSpace(error, transfer.id)
     } catch {
       if Self.isRefusal(error) {
         _ = try? await LocalFile.onThread { self.copy.store.remove(.content(transfer.id)) }
@@ -374,9 +374,9 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   private func cleanUp() async -> Bool {
     self.state.withLock { $0.work.needsCleanup = false }
     do {
-      let survey = try await LocalFile.onThread { try self.copy.removeUnused() }
-      self.state.withLock { $0.survey = survey }
-      return survey.removedCount > 0
+      let fileCounts = try await LocalFile.onThread { try self.copy.removeUnused() }
+      self.state.withLock { $0.fileCounts = fileCounts }
+      return fileCounts.removedCount > 0
     } catch {
       self.noteFailure(error, self.copy.root)
       return false
@@ -389,7 +389,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       return self.noteFailure(error, self.copy.root)
     }
     self.state.withLock { state in
-      (state.survey, state.tooLarge, state.upToDateAt) = (OfflineCopy.Survey(), [], nil)
+      (state.fileCounts, state.tooLarge, state.upToDateAt) = (OfflineCopy.FileCounts(), [], nil)
     }
     if !isEmpty { self.note("\(self.copy.root): the kept files were removed, because access was refused: \(error)") }
   }
@@ -410,11 +410,11 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     return true
   }
 
-  private func noteSpace(_ error: OfflineStoreError, _ file: FileID) {
+  private func recordLackOfSpace(_ error: OfflineStoreError, _ file: FileID) {
     let isFirst = self.state.withLock { state in
       state.tooLarge.insert(file)
-      defer { state.hasNotedSpace = true }
-      return !state.hasNotedSpace
+      defer { state.hasLoggedLackOfSpace = true }
+      return !state.hasLoggedLackOfSpace
     }
     guard isFirst else { return }
     let reason = error == .diskFull ? "the disk of \(self.copy.store.directory) is full" : "--keep-size is reached"
@@ -425,7 +425,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     // The file was removed meanwhile.
     if let error = error as? BlocktreeError, error.code == .notFound { return }
     if let error = error as? OfflineStoreError, error == .limitReached || error == .diskFull {
-      return self.noteSpace(error, FileID(generation: 1, inode: 1))
+      return self.recordLackOfSpace(error, FileID(generation: 1, inode: 1))
     }
     self.note("\(path) is not kept: \(error)")
   }

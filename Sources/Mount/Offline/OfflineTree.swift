@@ -91,7 +91,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
   }
 
   /// The copy changes only when a process can be reached again, which takes a moment to notice.
-  package var unchangedFor: Duration { self.reachability.isReachable ? .zero : .seconds(1) }
+  package var guaranteedUnchangedDuration: Duration { self.reachability.isReachable ? .zero : .seconds(1) }
 
   package func filesystemStatus(_ path: PathAndFileID) async throws -> FilesystemStatus {
     let status = try await self.answer {
@@ -116,7 +116,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
   }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File {
-    guard writes || former.staysInDomain else { return try await self.openForReading(path, after: former) }
+    guard writes || former.requiresLiveFile else { return try await self.openForReading(path, after: former) }
     return try await self.reachability.trackingDuration {
       let file =
         if let former = former.live {
@@ -124,7 +124,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
         } else {
           try await self.live.open(path, writes: writes, creation: nil)
         }
-      return File(file, self.reachability, writes: writes, usesLocks: former.staysInDomain)
+      return File(file, self.reachability, writes: writes, usesLocks: former.requiresLiveFile)
     }
   }
 

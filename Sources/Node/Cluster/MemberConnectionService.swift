@@ -35,7 +35,7 @@ final class MemberInbox: Sendable {
   var callbacks: MemberCallbacks {
     MemberCallbacks(
       received: { message, payloads, sender in
-        guard !message.asksToBeFollowed || !self.isRefusedAsLeader(sender) else { return }
+        guard !message.claimsOrSeeksLeadership || !self.isRefusedAsLeader(sender) else { return }
         self.replica.withLock { $0 }?.receive(message, payloads: payloads, from: sender)
       },
       unreachable: { member in self.replica.withLock { $0 }?.reportUnreachable(member) },

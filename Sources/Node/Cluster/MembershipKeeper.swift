@@ -47,8 +47,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     var lastAnswerTimes: [TreePath: UInt64] = [:]
     /// When the process at each path was last asked for its identity.
     var lastQueryTimes: [TreePath: UInt64] = [:]
-    var asking: Set<TreePath> = []
-    var sending: Set<MemberID> = []
+    var runningIdentityQueries: Set<TreePath> = []
+    var snapshotRecipients: Set<MemberID> = []
     /// Processes that cannot join because they do not support the cluster's format level. Used to log each only once.
     var incompatibleProcesses: Set<TreePath> = []
     /// The state at the last check, if there was nothing to do.
@@ -97,7 +97,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   /// Whether exactly the wanted members are voters, and no process is being asked for its identity or sent a snapshot.
   private func isMembershipAsWanted(_ status: ReplicaStatus, _ wanted: Set<MemberID>) -> Bool {
     !status.membershipIsPending && status.membership.learners.isEmpty && Set(status.membership.voters) == wanted
-      && self.state.withLock { $0.asking.isEmpty && $0.sending.isEmpty }
+      && self.state.withLock { $0.runningIdentityQueries.isEmpty && $0.snapshotRecipients.isEmpty }
   }
 
   private func updateMembership(_ tasks: inout DiscardingTaskGroup) async {
@@ -143,13 +143,13 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     if let known, lastHeard + Self.silenceBeforeIdentityQuery > now, self.mayHaveStore(path) { return known }
     let (answer, mayAsk) = self.state.withLock { state in
       let mayAsk =
-        state.lastQueryTimes[path, default: 0] + Self.identityQueryInterval <= now && state.asking.insert(path).inserted
+        state.lastQueryTimes[path, default: 0] + Self.identityQueryInterval <= now && state.runningIdentityQueries.insert(path).inserted
       if mayAsk { state.lastQueryTimes[path] = now }
       // `identities` names the member that runs at this path. Ignore it if the known member has sent a message since.
       let isNewer = known == nil || state.lastAnswerTimes[path, default: 0] > lastHeard
       return (isNewer ? state.identities[path] : nil, mayAsk)
     }
-    if mayAsk { tasks.addTask { await self.ask(path) } }
+    if mayAsk { tasks.addTask { await self.queryIdentity(path) } }
     guard let answer, self.supportsFormats(answer, at: path) else { return known }
     return answer.presentOrFutureMember ?? known
   }
@@ -176,7 +176,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.state.withLock { $0.identities[path].map { $0.lastLogIndex > .zero } ?? true }
   }
 
-  private func ask(_ path: TreePath) async {
+  private func queryIdentity(_ path: TreePath) async {
     let own = MemberIdentity(of: self.cluster, self.ownRun)
     do {
       let answer = try await self.connections.introduceReturningIdentity(
@@ -189,19 +189,19 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       self.state.withLock { state in
         state.identities[path] = answer
         state.lastAnswerTimes[path] = MonotonicClock.now.nanoseconds
-        state.asking.remove(path)
+        state.runningIdentityQueries.remove(path)
       }
     } catch {
       self.incarnations.checkRefusal(error)
       self.logger.debug("a process does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
-      self.state.withLock { _ = $0.asking.remove(path) }
+      self.state.withLock { _ = $0.runningIdentityQueries.remove(path) }
     }
   }
 
   private func changeMembership(_ status: ReplicaStatus, to wanted: Set<MemberID>) async {
     let next = MembershipPlan.nextMembership(
       status, wanted: wanted, at: MonotonicClock.now,
-      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold, released: self.cluster.releasedMember)
+      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold, released: self.cluster.memberPermittedToDropStore)
     guard let target = next else { return }
     do {
       // Store the members' paths first, so that every member can connect to them.
@@ -235,7 +235,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       Set(state.identities.values.filter { $0.lastLogIndex == .zero }.compactMap(\.presentOrFutureMember))
     }
     members.formUnion(withoutStore.intersection(status.membership.members))
-    for member in members where self.state.withLock({ $0.sending.insert(member).inserted }) {
+    for member in members where self.state.withLock({ $0.snapshotRecipients.insert(member).inserted }) {
       tasks.addTask { await self.sendSnapshot(to: member) }
     }
   }
@@ -324,7 +324,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       self.expireCachedIdentity(path)
     }
     if index == nil { self.cluster.replica.snapshotTransferEnded(for: member, through: nil) }
-    self.state.withLock { _ = $0.sending.remove(member) }
+    self.state.withLock { _ = $0.snapshotRecipients.remove(member) }
     // The member may need another snapshot by now, because the entries after this one are gone. `sendSnapshots` has
     // ignored that request, and the consensus does not repeat it before the transfer has ended.
     if self.cluster.replica.status.members.contains(where: { $0.member == member && $0.replication == .snapshot }) {

@@ -32,7 +32,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   private let recordPath: String
   private let logger: Logger
   /// The progress before this start.
-  private let formerRecord: ScrubProgress
+  private let progressAtStart: ScrubProgress
   private let sharedState: Mutex<SharedState>
 
   /// State that other services read or change.
@@ -50,16 +50,16 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   }
 
   /// State that only the running task uses.
-  private struct UnsharedState {
+  private struct ScrubTaskState {
     var record: ScrubProgress
     var cursor: ScrubCursor?
     /// Before this time, no pass begins or continues without a request.
     var nextStepTime: ContinuousClock.Instant
     var lastWritten = ContinuousClock.now
-    var unhealed: [DamagePlace: RepairAttempt] = [:]
+    var failedRepairs: [DamagePlace: RepairAttempt] = [:]
     /// Damaged places, in the order in which they were found.
     var damagedPlaces: [DamagePlace] = []
-    var nextReplacement = ContinuousClock.now
+    var nextStoreReplacementRequestTime = ContinuousClock.now
     var replacementPause = ScrubKeeper.repairPauseMin
   }
 
@@ -97,10 +97,10 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     self.recordPath = directory.scrub
     self.logger = logger
     var record = ScrubProgress.read(directory.scrub, member: cluster.replica.member.rawValue)
-    record.correctEnd(now: Self.time())
+    record.clampLastPassEnd(now: Self.unixSeconds())
     // If passes now run only on request, an unfinished one that was not requested never continues.
     if pace.rate == 0, !record.isRequested { (record.running, record.cursor) = (nil, nil) }
-    self.formerRecord = record
+    self.progressAtStart = record
     // Set this before the process serves: the number of a requested pass must be higher than all earlier ones.
     var shared = SharedState(lastNumber: record.lastNumber, setAside: place.setAsideStoreNames)
     shared.status.lastCompleted = record.last
@@ -129,8 +129,8 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   // MARK: Running
 
   func run() async throws {
-    let record = self.formerRecord
-    var work = UnsharedState(record: record, nextStepTime: .now + .seconds(Self.scrubDelayAfterStart(record)))
+    let record = self.progressAtStart
+    var work = ScrubTaskState(record: record, nextStepTime: .now + .seconds(Self.scrubDelayAfterStart(record)))
     work.cursor = record.cursor.flatMap { ScrubCursor(encoded: Array($0)) }
     if let due = self.nextPassAfterCompleted(record) { work.nextStepTime = due }
     let initial = work
@@ -145,14 +145,14 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   /// The time of the next pass, after a completed one. Nil if no pass has completed, or if one must be continued.
   private func nextPassAfterCompleted(_ record: ScrubProgress) -> ContinuousClock.Instant? {
-    record.timeToNextPass(every: self.schedule.rest, now: Self.time()).map {
+    record.timeToNextPass(every: self.schedule.rest, now: Self.unixSeconds()).map {
       .now + max($0, .seconds(Self.firstPassDelay.lowerBound))
     }
   }
 
-  private static func time() -> Int64 { WallClock.nanoseconds() / 1_000_000_000 }
+  private static func unixSeconds() -> Int64 { WallClock.nanoseconds() / 1_000_000_000 }
 
-  private func runPasses(_ initial: UnsharedState) async {
+  private func runPasses(_ initial: ScrubTaskState) async {
     var work = initial
     while !Task.isCancelled {
       await self.repairDamage(&work)
@@ -191,7 +191,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   }
 
   /// Whether passes run by themselves, or this one was requested.
-  private func mayRunPass(_ work: UnsharedState) -> Bool { self.schedule.rate > 0 || work.record.isRequested }
+  private func mayRunPass(_ work: ScrubTaskState) -> Bool { self.schedule.rate > 0 || work.record.isRequested }
 
   /// Whether a pass was requested, or damage was found.
   private var hasRequestOrDamage: Bool {
@@ -199,25 +199,25 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       || self.cluster.replica.firstLostEntry != nil
   }
 
-  private func beginPass(_ work: inout UnsharedState, _ number: UInt64, rate: UInt64?, isRequested: Bool) {
+  private func beginPass(_ work: inout ScrubTaskState, _ number: UInt64, rate: UInt64?, isRequested: Bool) {
     work.record.lastNumber = number
     work.record.running = ScrubPass(
-      number: number, start: Self.time(), expectedByteCount: UInt64(clamping: self.cluster.store.scrubPassByteCount))
+      number: number, start: Self.unixSeconds(), expectedByteCount: UInt64(clamping: self.cluster.store.scrubPassByteCount))
     work.record.isRequested = isRequested
     work.record.rate = rate
     work.cursor = nil
     work.nextStepTime = .now
     // The person who requests a pass wants a result now, so retry all repairs.
     if isRequested {
-      for place in work.damagedPlaces { work.unhealed[place]?.next = .now }
-      work.nextReplacement = .now
+      for place in work.damagedPlaces { work.failedRepairs[place]?.next = .now }
+      work.nextStoreReplacementRequestTime = .now
     }
     self.logger.debug("verifying the store", metadata: ["pass": "\(number)"])
     self.writeProgress(&work)
   }
 
   /// Verifies the next piece, and pauses as long as the rate requires.
-  private func verifyNextPiece(_ work: inout UnsharedState) async throws {
+  private func verifyNextPiece(_ work: inout ScrubTaskState) async throws {
     let start = ContinuousClock.now
     let step = try await self.cluster.store.scrubStep(after: work.cursor, byteCountMax: Self.stepByteCount)
     work.cursor = step.next
@@ -238,9 +238,9 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     if rest > .zero { try await Task.sleep(for: rest) }
   }
 
-  private func finishPass(_ work: inout UnsharedState) {
+  private func finishPass(_ work: inout ScrubTaskState) {
     guard var pass = work.record.running else { return }
-    pass.end = Self.time()
+    pass.end = Self.unixSeconds()
     work.record.last = pass
     work.record.running = nil
     work.record.isRequested = false
@@ -256,7 +256,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   }
 
   /// Stores the progress in the file, and updates `scrubStatus`.
-  private func writeProgress(_ work: inout UnsharedState) {
+  private func writeProgress(_ work: inout ScrubTaskState) {
     work.record.cursor = work.cursor.map { Data($0.encoded()) }
     work.lastWritten = .now
     self.updateSharedStatus(work)
@@ -266,9 +266,9 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     }
   }
 
-  private func updateSharedStatus(_ work: UnsharedState) {
+  private func updateSharedStatus(_ work: ScrubTaskState) {
     let damages = work.damagedPlaces.compactMap { place in
-      work.unhealed[place].map { UnhealedDamage(place: place, healing: $0.healing, detail: $0.detail) }
+      work.failedRepairs[place].map { UnhealedDamage(place: place, healing: $0.healing, detail: $0.detail) }
     }
     self.sharedState.withLock { shared in
       shared.status.running = work.record.running
@@ -282,7 +282,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   // MARK: Repair
 
   /// Repairs the known damage, except places that were tried recently.
-  private func repairDamage(_ work: inout UnsharedState) async {
+  private func repairDamage(_ work: inout ScrubTaskState) async {
     let report = self.cluster.store.knownDamage
     var known = Set(report.places)
     let firstForgotten = self.cluster.replica.firstLostEntry
@@ -290,17 +290,17 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     if let forgotten { known.insert(forgotten) }
     for place in work.damagedPlaces where !known.contains(place) {
       // A read has repaired it, or nothing refers to it any more.
-      work.unhealed[place] = nil
+      work.failedRepairs[place] = nil
     }
     let hadSome = !work.damagedPlaces.isEmpty
-    work.damagedPlaces.removeAll { work.unhealed[$0] == nil }
+    work.damagedPlaces.removeAll { work.failedRepairs[$0] == nil }
     let now = ContinuousClock.now
-    let due = report.places.filter { place in work.unhealed[place].map { $0.next <= now } ?? true }
+    let due = report.places.filter { place in work.failedRepairs[place].map { $0.next <= now } ?? true }
     if !due.isEmpty {
       let results = await self.healer.heal(due)
       for place in due { if let healing = results[place] { self.recordRepairResult(healing, of: place, &work) } }
     }
-    if let firstForgotten, let forgotten, work.unhealed[forgotten] == nil {
+    if let firstForgotten, let forgotten, work.failedRepairs[forgotten] == nil {
       self.logger.error(
         """
         the disk has lost confirmed writes, or was rolled back to an earlier state: this process needs a new store; \
@@ -313,27 +313,27 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       self.updateSharedStatus(work)
     }
     if !due.isEmpty || hadSome { self.updateSharedStatus(work) }
-    if work.damagedPlaces.contains(where: { work.unhealed[$0]?.healing == .needsNewStore }),
-      work.nextReplacement <= .now
+    if work.damagedPlaces.contains(where: { work.failedRepairs[$0]?.healing == .needsNewStore }),
+      work.nextStoreReplacementRequestTime <= .now
     {
       await self.requestStoreReplacement(&work)
     }
   }
 
   private func recordRepairResult(
-    _ healing: SectorHealer.HealingResult, of place: DamagePlace, _ work: inout UnsharedState
+    _ healing: SectorHealer.HealingResult, of place: DamagePlace, _ work: inout ScrubTaskState
   ) {
     guard !healing.isWhole else {
-      if work.unhealed.removeValue(forKey: place) != nil { work.damagedPlaces.removeAll { $0 == place } }
+      if work.failedRepairs.removeValue(forKey: place) != nil { work.damagedPlaces.removeAll { $0 == place } }
       guard healing == .healed else { return }
       self.logger.notice("repaired damaged data", metadata: ["place": "\(place)"])
       if work.record.running != nil { work.record.running?.countHealed() } else { work.record.last?.countHealed() }
       return
     }
-    let before = work.unhealed[place]
+    let before = work.failedRepairs[place]
     if before == nil { work.damagedPlaces.append(place) }
     let pause = before.map { min($0.pause * 2, Self.repairPauseMax) } ?? Self.repairPauseMin
-    work.unhealed[place] = RepairAttempt(
+    work.failedRepairs[place] = RepairAttempt(
       healing: healing, detail: before?.healing == healing ? before?.detail ?? "" : "", pause: pause, next: .now + pause
     )
     if before?.healing != healing {
@@ -342,7 +342,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   }
 
   /// Restarts the process with a new store, if the cluster does not need the damaged one.
-  private func requestStoreReplacement(_ work: inout UnsharedState) async {
+  private func requestStoreReplacement(_ work: inout ScrubTaskState) async {
     let why: String
     switch await self.requestStoreRelease() {
     case .granted:
@@ -351,14 +351,14 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       return self.end.request(.storeReplacementGranted)
     case .refused(let reason): why = reason
     }
-    work.nextReplacement = .now + work.replacementPause
+    work.nextStoreReplacementRequestTime = .now + work.replacementPause
     work.replacementPause = min(work.replacementPause * 2, Self.repairPauseMax)
-    for place in work.damagedPlaces where work.unhealed[place]?.healing == .needsNewStore {
-      if work.unhealed[place]?.detail != why {
+    for place in work.damagedPlaces where work.failedRepairs[place]?.healing == .needsNewStore {
+      if work.failedRepairs[place]?.detail != why {
         self.logger.error(
           "the store is damaged, and cannot be replaced now", metadata: ["place": "\(place)", "why": "\(why)"])
       }
-      work.unhealed[place]?.detail = why
+      work.failedRepairs[place]?.detail = why
     }
     self.updateSharedStatus(work)
   }

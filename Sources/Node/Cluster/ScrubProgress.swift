@@ -29,7 +29,7 @@ struct ScrubProgress: Codable, Hashable, Sendable {
   static func read(_ path: String, member: UInt64) -> ScrubProgress {
     guard let bytes = try? OwnerOnlyFiles.read(path),
       let record = try? JSONDecoder().decode(ScrubProgress.self, from: Data(bytes)),
-      record.version <= Self.currentVersion, record.hasPossibleNumbers
+      record.version <= Self.currentVersion, record.hasPlausibleCounters
     else { return ScrubProgress(member: member) }
     guard record.member != member else { return record }
     // Repeat a requested pass that the former store did not complete.
@@ -53,12 +53,12 @@ struct ScrubProgress: Codable, Hashable, Sendable {
 
   /// Counts from now on if the clock was ahead when the last pass ended: it may have been ahead by years. Call this at
   /// each start. The record then keeps the new time, so the next pass also comes if the process restarts often.
-  mutating func correctEnd(now: Int64) {
+  mutating func clampLastPassEnd(now: Int64) {
     if let end = self.last?.end, end > now { self.last?.end = now }
   }
 
   /// Whether the process can count on from the numbers. In a damaged file, they can be anything.
-  private var hasPossibleNumbers: Bool {
+  private var hasPlausibleCounters: Bool {
     let passes = [self.running, self.last].compactMap(\.self)
     let counts = [self.lastNumber] + passes.flatMap { [$0.verifiedByteCount, $0.foundCount, $0.healedCount] }
     return self.rate != 0 && counts.allSatisfy { $0 <= UInt64(Int64.max) }

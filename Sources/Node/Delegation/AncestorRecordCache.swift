@@ -19,9 +19,9 @@ final class AncestorRecordCache: Sendable {
     /// Empty until the first read.
     var records: [InodeRecord] = []
     /// The time of the last read; nil for the copies of an earlier run.
-    var read: Instant?
+    var lastReadTime: Instant?
     /// The time of the last failure; nil after a successful read.
-    var failed: Instant?
+    var lastFailureTime: Instant?
     var isReading = false
   }
 
@@ -74,10 +74,10 @@ final class AncestorRecordCache: Sendable {
   private var isRefreshDue: Bool {
     let now = self.now()
     return self.state.withLock { state in
-      if let failed = state.failed, failed + Self.retryPause > now { return false }
+      if let lastFailureTime = state.lastFailureTime, lastFailureTime + Self.retryPause > now { return false }
       // While a read is running, other callers use the present copies.
       if state.isReading, !state.records.isEmpty { return false }
-      return state.read.map { $0 + Self.ageBeforeRefresh < now } ?? true
+      return state.lastReadTime.map { $0 + Self.ageBeforeRefresh < now } ?? true
     }
   }
 
@@ -92,11 +92,11 @@ final class AncestorRecordCache: Sendable {
       switch result {
       case .success(let records):
         state.records = records
-        state.read = now
-        state.failed = nil
+        state.lastReadTime = now
+        state.lastFailureTime = nil
       case .failure(let error):
         if error == .permissionDenied { state.records = [] }
-        state.failed = now
+        state.lastFailureTime = now
       }
     }
   }

@@ -72,7 +72,7 @@ struct ParentCache: Sendable {
   ///
   /// - Parameter written: the copies that this run stored last; nil before the first call.
   func write(_ filesystem: Filesystem, after written: inout PersistedAncestors?) async {
-    await self.write(await filesystem.copiesOfAncestors(), after: &written)
+    await self.write(await filesystem.fetchAncestorsToPersist(), after: &written)
   }
 
   /// Stores copies, if they have changed.

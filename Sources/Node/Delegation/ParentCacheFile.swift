@@ -16,7 +16,7 @@ struct ParentCacheFile: Hashable, Sendable {
   var chains: [CertificateChain]
 
   /// The first bytes of the file. The last of them is the version of the format.
-  private static let heading = Array("blocktree above\n".utf8) + [1]
+  private static let magicAndVersion = Array("blocktree above\n".utf8) + [1]
   /// The largest size of the file. Larger copies are not stored.
   static let byteCountMax = 32 << 20
   static let recordsMax = 2_048
@@ -28,7 +28,7 @@ struct ParentCacheFile: Hashable, Sendable {
   /// The content of the file; nil when it would be too large.
   var bytes: [UInt8]? {
     var writer = Writer()
-    writer.add(bytes: Self.heading)
+    writer.add(bytes: Self.magicAndVersion)
     writer.add(UInt32(clamping: self.copies.homeAndAncestorRecords.count))
     for record in self.copies.homeAndAncestorRecords {
       guard let bytes = try? record.serialized() else { return nil }
@@ -72,16 +72,16 @@ struct ParentCacheFile: Hashable, Sendable {
   ///
   /// - Throws: `malformed` for damaged content, and for another version of the format.
   init(_ bytes: [UInt8], from path: String) throws(NodeError) {
-    guard bytes.count >= Self.heading.count + 32, bytes.starts(with: Self.heading.dropLast()) else {
+    guard bytes.count >= Self.magicAndVersion.count + 32, bytes.starts(with: Self.magicAndVersion.dropLast()) else {
       throw .malformed(path, why: "it holds no copies of records of a parent cluster")
     }
-    guard bytes[Self.heading.count - 1] == Self.heading.last else {
+    guard bytes[Self.magicAndVersion.count - 1] == Self.magicAndVersion.last else {
       throw .malformed(path, why: "it has another version")
     }
     guard Digest32(sha256: bytes.dropLast(32)).bytes == Array(bytes.suffix(32)) else {
       throw .malformed(path, why: "it is damaged")
     }
-    var reader = Reader(bytes.dropLast(32).dropFirst(Self.heading.count))
+    var reader = Reader(bytes.dropLast(32).dropFirst(Self.magicAndVersion.count))
     do {
       var records: [InodeRecord] = []
       for _ in 0..<(try reader.count(max: Self.recordsMax)) {

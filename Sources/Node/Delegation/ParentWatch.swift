@@ -24,7 +24,7 @@ struct ParentWatch: ServiceLifecycle.Service {
   /// The known processes are looked up again once in this many rounds.
   private static let roundsPerProcessUpdate = 10
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
-  private static let roundsPerCopyWrite = 5
+  private static let roundsPerParentCacheWrite = 5
 
   func run() async throws {
     let records = self.records
@@ -50,7 +50,7 @@ struct ParentWatch: ServiceLifecycle.Service {
           self.noteHomeAttributes(records.cachedRecords)
           await self.createSuperblockIfMissing()
         }
-        if round % Self.roundsPerCopyWrite == 0 {
+        if round % Self.roundsPerParentCacheWrite == 0 {
           if let filesystem {
             await self.copies.write(filesystem, after: &written)
           } else {

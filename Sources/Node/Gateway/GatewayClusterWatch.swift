@@ -21,7 +21,7 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
   /// The known processes are looked up again once in this many rounds.
   private static let roundsPerProcessUpdate = 10
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
-  private static let roundsPerCopyWrite = 5
+  private static let roundsPerParentCacheWrite = 5
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
@@ -41,7 +41,7 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
           if parts.parent != nil { try? await parts.filesystem.refreshAncestors() }
         }
         if round % Self.roundsPerHomeCheck == 0 { await self.restartIfClusterChanged() }
-        if round % Self.roundsPerCopyWrite == 0 { await parts.copies?.write(parts.filesystem, after: &written) }
+        if round % Self.roundsPerParentCacheWrite == 0 { await parts.copies?.write(parts.filesystem, after: &written) }
         round += 1
         try? await ProcessWideTimer.next(every: Self.interval)
       }

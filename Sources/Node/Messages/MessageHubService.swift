@@ -31,7 +31,7 @@ extension MessageRelayServiceHandler.MessagePermissions {
         let (path, isNextToProcess) = (credential.path, credential.path.parent == home)
         let named = isNextToProcess ? marks(path) : nil
         if named?.contains(service) ?? false { return true }
-        if try await operators.own(credential) { return true }
+        if try await operators.isHomeOrRootOwner(credential) { return true }
         // While the cluster that stores the file cannot be reached, its marks are unknown, not missing.
         guard named != nil || !isNextToProcess || principals.isAuthoritativeForCredential(path) else {
           throw FilesystemError.parentUnreachable

@@ -50,13 +50,13 @@ struct CallMetrics: CallObserver {
     }
 
     func count(_ method: MethodDescriptor, status: String, since start: ContinuousClock.Instant) {
-      let (timer, calls) = self.of(method, status: status)
+      let (timer, calls) = self.timerAndCounter(method, status: status)
       calls.increment()
       let (seconds, attoseconds) = (ContinuousClock.now - start).components
       timer.recordNanoseconds(seconds * 1_000_000_000 + attoseconds / 1_000_000_000)
     }
 
-    private func of(_ method: MethodDescriptor, status: String) -> (seconds: Timer, calls: Counter) {
+    private func timerAndCounter(_ method: MethodDescriptor, status: String) -> (seconds: Timer, calls: Counter) {
       self.methods.withLock { methods in
         if let known = methods[method], let calls = known.calls[status] { return (known.seconds, calls) }
         let name = method.fullyQualifiedMethod

@@ -26,12 +26,12 @@ struct LeaderChangeCounter: ServiceLifecycle.Service {
       var last: ReplicaDriver.StateRevision?
       while !Task.isCancelled {
         let now = self.replica.stateRevision
-        if now.hasOtherLeadership(than: last) {
+        if now.differsInLeadership(than: last) {
           changes.increment()
           last = now
         }
         try? await ProcessWideTimer.next(every: .seconds(8)) { [replica, last] in
-          replica.stateRevision.hasOtherLeadership(than: last)
+          replica.stateRevision.differsInLeadership(than: last)
         }
       }
     }
@@ -39,7 +39,7 @@ struct LeaderChangeCounter: ServiceLifecycle.Service {
 }
 
 extension ReplicaDriver.StateRevision {
-  fileprivate func hasOtherLeadership(than last: Self?) -> Bool {
+  fileprivate func differsInLeadership(than last: Self?) -> Bool {
     self.leader != nil && (self.leader, self.term) != (last?.leader, last?.term)
   }
 }

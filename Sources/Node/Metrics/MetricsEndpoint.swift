@@ -20,7 +20,7 @@ struct MetricsEndpoint: ServiceLifecycle.Service {
     /// The maximum number of bytes that one connection may send. Each connection serves one request.
     static let requestByteCountMax = 16 << 10
     /// The longest time that a connection may stay open.
-    static let connectionTime = TimeAmount.seconds(10)
+    static let connectionLifetimeMax = TimeAmount.seconds(10)
     static let backlog: Int32 = 16
   }
 
@@ -69,7 +69,7 @@ struct MetricsEndpoint: ServiceLifecycle.Service {
             withPipeliningAssistance: false, withErrorHandling: true, withEncoderConfiguration: .init(),
             withDecoderLimitConfiguration: limits)
           try pipeline.addHandler(MetricsHandler(pool: self.pool, text: self.metricsText))
-          let end = channel.eventLoop.scheduleTask(in: Limits.connectionTime) { channel.close(promise: nil) }
+          let end = channel.eventLoop.scheduleTask(in: Limits.connectionLifetimeMax) { channel.close(promise: nil) }
           channel.closeFuture.whenComplete { _ in end.cancel() }
         }
       }

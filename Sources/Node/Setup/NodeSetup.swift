@@ -59,7 +59,7 @@ package struct NodeSetup: Sendable {
     guard introduction.isProcess else { throw InvitationError.otherKind(isProcess: false) }
     let directory = try self.chooseDirectory(for: introduction.path.components.last.map { "\($0)" } ?? "")
     let joined = try Self.addressesOfJoinedProcess(in: directory, introduction)
-    let (listen, address) = try joined ?? self.chooseAddresses(introduction.ownHost)
+    let (listen, address) = try joined ?? self.chooseAddresses(introduction.localHostAddress)
     let enrollment = Enrollment(directory)
     let request = try await enrollment.makeCredentialRequest(listen: listen, advertise: address)
     let package = try await guest.join(introduction, request: request)
@@ -123,7 +123,7 @@ package struct NodeSetup: Sendable {
   }
 
   private static func defaultListenAddress() throws(NodeError) -> ListenAddress {
-    let first = InvitationTicket.usualPort
+    let first = InvitationTicket.defaultPort
     for port in first..<first + self.portAttemptsMax {
       let address = ListenAddress(host: "0.0.0.0", port: port)
       if try LocalAddress.isFree(address) { return address }

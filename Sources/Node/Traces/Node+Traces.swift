@@ -11,7 +11,7 @@ internal import Trust
 extension Node {
   /// Sends traces to the collector until the task is cancelled. Returns at once when tracing is off.
   func exportTraces(of process: DomainPath, over eventLoops: any EventLoopGroup) async {
-    if let fault = self.configuration.traceFault {
+    if let fault = self.configuration.traceSettingsError {
       self.logger.warning("tracing is off, as a setting is wrong", metadata: ["error": "\(fault)"])
     }
     guard let settings = self.configuration.traces, let traces else { return }

@@ -34,7 +34,7 @@ package struct NamedValue: Hashable, Sendable {
 }
 
 extension OpenTelemetryVariables.Variable {
-  static let listForm = "name=value,name=value"
+  static let listSyntaxHint = "name=value,name=value"
   private static let listCountMax = 128
 
   /// Reads the value as a list, percent-encoded as in W3C Baggage. Nil when it is malformed or has over 128 entries.

@@ -112,7 +112,7 @@ package struct TraceSettings: Hashable, Sendable {
       if let list = variable.list {
         self.attributes = Dictionary(list.map { ($0.name, $0.value) }, uniquingKeysWith: { $1 })
       } else {
-        self.ignore(variable, supported: OpenTelemetryVariables.Variable.listForm)
+        self.ignore(variable, supported: OpenTelemetryVariables.Variable.listSyntaxHint)
       }
     }
     let service = variables.first("OTEL_SERVICE_NAME")?.value ?? self.attributes["service.name"]
@@ -125,7 +125,7 @@ package struct TraceSettings: Hashable, Sendable {
       variables.first("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE")?.value
     if let variable = variables.first("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS") {
       guard let list = variable.list, list.allSatisfy(\.isValidHeader) else {
-        throw .setting(variable.name, expected: OpenTelemetryVariables.Variable.listForm)
+        throw .setting(variable.name, expected: OpenTelemetryVariables.Variable.listSyntaxHint)
       }
       self.headers = list
     }

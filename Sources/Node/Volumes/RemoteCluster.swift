@@ -52,7 +52,7 @@ final class RemoteCluster: Sendable {
     /// time to connect to the only known address.
     var lastDialTimedOut = false
     /// The number of answered calls at the last check.
-    var answeredBefore: UInt64?
+    var answeredCountAtLastCheck: UInt64?
     var isProbing = false
   }
 
@@ -141,7 +141,7 @@ final class RemoteCluster: Sendable {
     var schedule = RetrySchedule(timeout: timeout, patience: .zero, now: .now)
     var search = LeaderSearch()
     var random = SystemRandomNumberGenerator()
-    var mayBeDone = false
+    var mayHaveTakenEffect = false
     var hasAskedAnew = false
     if !self.connectionState.withLock({ $0.hasProcesses }) {
       hasAskedAnew = true
@@ -149,7 +149,7 @@ final class RemoteCluster: Sendable {
     }
     while true {
       guard let place = self.connectionState.withLock({ search.nextCycling(in: $0.processRegistry) }) else {
-        throw self.errorWithoutAnswer(effect, mayBeDone)
+        throw self.errorWithoutAnswer(effect, mayHaveTakenEffect)
       }
       var wasSent = false
       let begin = ContinuousClock.now
@@ -171,11 +171,11 @@ final class RemoteCluster: Sendable {
         throw error
       } catch {
         guard !Task.isCancelled, let error = try? BlocktreeError(thrown: error) else {
-          throw self.errorWithoutAnswer(effect, mayBeDone || wasSent)
+          throw self.errorWithoutAnswer(effect, mayHaveTakenEffect || wasSent)
         }
         failure = error.redirectedIfWrongGeneration
       }
-      if wasSent, failure.isOutcomeUnknown { mayBeDone = true }
+      if wasSent, failure.isOutcomeUnknown { mayHaveTakenEffect = true }
       if failure.reason == nil || !wasSent { waited = max(waited, .now - begin) }
       let pause = self.recordFailure(place, failure, wasSent: wasSent, &search)
       // Search for the processes again, because this one may have another address now.
@@ -190,35 +190,35 @@ final class RemoteCluster: Sendable {
         after: failure, wasSent: wasSent, isRepeatable: true, pause: pause, now: .now, using: &random)
       if let delay {
         if delay > .zero, (try? await Task.sleep(for: delay)) == nil {
-          throw self.errorWithoutAnswer(effect, mayBeDone)
+          throw self.errorWithoutAnswer(effect, mayHaveTakenEffect)
         }
         continue
       }
-      throw self.finalError(failure, effect, wasSent: wasSent, mayBeDone: mayBeDone)
+      throw self.finalError(failure, effect, wasSent: wasSent, mayHaveTakenEffect: mayHaveTakenEffect)
     }
   }
 
   /// The final error of a call.
   private func finalError(
-    _ failure: BlocktreeError, _ effect: CallEffect, wasSent: Bool, mayBeDone: Bool
+    _ failure: BlocktreeError, _ effect: CallEffect, wasSent: Bool, mayHaveTakenEffect: Bool
   ) -> SectorError {
     // The last error is about the last attempt. If an earlier attempt may have made the change, only an error that
     // considers the operation's id covers both.
     guard wasSent, failure.reason != nil, !failure.canTryOtherProcess, failure.code != .deadlineExceeded else {
-      return self.errorWithoutAnswer(effect, mayBeDone)
+      return self.errorWithoutAnswer(effect, mayHaveTakenEffect)
     }
     let error = SectorError(remote: failure)
     switch error {
     // These errors do not show that the change was not made. For example, it may have removed this process's own
     // credential, so that the retry was refused.
     case .sessionUnknown, .operationTooOld, .permissionDenied:
-      return mayBeDone ? self.errorWithoutAnswer(effect, true) : error
+      return mayHaveTakenEffect ? self.errorWithoutAnswer(effect, true) : error
     default: return error
     }
   }
 
-  private func errorWithoutAnswer(_ effect: CallEffect, _ mayBeDone: Bool) -> SectorError {
-    effect == .change && mayBeDone ? .notServing : .unreachable(self.generation)
+  private func errorWithoutAnswer(_ effect: CallEffect, _ mayHaveTakenEffect: Bool) -> SectorError {
+    effect == .change && mayHaveTakenEffect ? .notServing : .unreachable(self.generation)
   }
 
   /// The stream to a process. Opens the connection if necessary.
@@ -306,8 +306,8 @@ final class RemoteCluster: Sendable {
       self.openCallCount.load(ordering: .relaxed) > 0, self.answeredCallCount.load(ordering: .relaxed)
     )
     return self.connectionState.withLock { state in
-      defer { state.answeredBefore = answered }
-      guard isWaiting, state.answeredBefore == answered, !state.isProbing,
+      defer { state.answeredCountAtLastCheck = answered }
+      guard isWaiting, state.answeredCountAtLastCheck == answered, !state.isProbing,
         state.connection?.stream.connection.isUsable == true
       else { return false }
       state.isProbing = true

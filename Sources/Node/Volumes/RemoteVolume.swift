@@ -202,12 +202,12 @@ final class RemoteVolume: Volume {
   /// Does nothing, because a version cannot be kept over the network. If it is overwritten and no other reader keeps
   /// it, a read ends with `versionGone`, and the reader must start again with the new version.
   func pinFile(_ file: FileID, version: Version) async throws(SectorError) -> any BestEffortPin {
-    return NothingKept()
+    return NoOpPin()
   }
 }
 
 /// The result of `pinFile`, which keeps no version.
-private final class NothingKept: BestEffortPin {}
+private final class NoOpPin: BestEffortPin {}
 
 /// The blocks of one answer. It must be complete and in order, and each block must have the right size and version.
 struct ReceivedBlocks {

@@ -54,7 +54,7 @@ package final class RemoteVolumes: RemoteVolumeSource {
   /// The streams that ``run()`` must run. Their number is bounded by that of the connections: a stream is opened only
   /// when the former one on its connection has ended.
   private let newStreams: AsyncStream<SectorStream>
-  private let newStream: AsyncStream<SectorStream>.Continuation
+  private let newStreamsContinuation: AsyncStream<SectorStream>.Continuation
 
   /// - Parameters:
   ///   - pool: run by the caller. Its dialer should refuse answers from earlier incarnations of a cluster.
@@ -69,14 +69,14 @@ package final class RemoteVolumes: RemoteVolumeSource {
     self.signatures = signatures
     self.timing = timing
     self.processLookup = processes
-    (self.newStreams, self.newStream) = AsyncStream.makeStream(of: SectorStream.self)
+    (self.newStreams, self.newStreamsContinuation) = AsyncStream.makeStream(of: SectorStream.self)
   }
 
   package func volume(
     _ generation: Generation, serving directory: TreePath, _ id: Inodes.FileID
   ) async throws(SectorError) -> any Volume {
     if let volume = self.cachedVolume(generation, directory) { return volume }
-    let start = self.newStream
+    let start = self.newStreamsContinuation
     let cluster = RemoteCluster(
       generation, serving: directory, pool: self.pool, timing: self.timing, silence: self.circuitBreaker(generation),
       processes: self.processLookup,

@@ -14,10 +14,10 @@ extension SectorError {
   /// The caller must first handle processes that cannot be reached, do not lead or do not serve: their errors would
   /// become faults here, too.
   package init(remote error: BlocktreeError) {
-    self = Self.known(error) ?? .internalFault("unexpected answer: \(error.code) \(error.reason?.rawValue ?? "")")
+    self = Self.matchingSectorError(error) ?? .internalFault("unexpected answer: \(error.code) \(error.reason?.rawValue ?? "")")
   }
 
-  private static func known(_ error: BlocktreeError) -> SectorError? {
+  private static func matchingSectorError(_ error: BlocktreeError) -> SectorError? {
     let details = error.metadata
     func file() -> FileID? { details["file"].flatMap { FileID(described: $0) } }
     func version(_ key: String) -> Version? { details[key].flatMap { UInt64($0) }.map { Version($0) } }

@@ -20,7 +20,7 @@ final class SectorStream: Sendable {
   /// Larger operations and answers would delay the small ones, so they get a call of their own.
   static let operationByteCountMax = 64 << 10
 
-  private static let late = BlocktreeError(code: .deadlineExceeded, message: "The answer did not come in time.")
+  private static let deadlineExceededError = BlocktreeError(code: .deadlineExceeded, message: "The answer did not come in time.")
   private static let ended = BlocktreeError(
     code: .unavailable, message: "The session has ended.", retry: .elsewhere)
 
@@ -66,7 +66,7 @@ final class SectorStream: Sendable {
 
   /// Runs the stream until it breaks or ends. Call it once.
   func run() async {
-    await self.stream.run(lateAnswer: { Self.late }) {
+    await self.stream.run(makeTimeoutError: { Self.deadlineExceededError }) {
       let failure = await self.exchangeUntilEnd()
       self.stream.end { _ in failure }
     }

@@ -11,11 +11,11 @@ package final class InvitationBroker: Sendable {
     /// The maximum number of open invitations. Principals share this limit, see `FairShare`.
     package var openMax = 64
     /// Open invitations of one principal.
-    package var openOfPrincipalMax = 16
+    package var openInvitationsPerPrincipalMax = 16
     /// Calls that one invitation accepts in total.
     package var callsMax = 32
     /// Calls of one invitation that may wait for an answer at the same time.
-    package var callsAtATimeMax = 4
+    package var concurrentCallsPerInvitationMax = 4
     /// The timeout of an answer. The inviter issues a credential in this time.
     package var answerTimeout = Duration.seconds(60)
     package static let lifetimeMax = Duration.seconds(86_400)
@@ -77,7 +77,7 @@ package final class InvitationBroker: Sendable {
 
   package init(_ limits: Limits = Limits()) {
     self.limits = limits
-    self.invitationLimit = SharedLimit(limits.openMax, ownMax: limits.openOfPrincipalMax)
+    self.invitationLimit = SharedLimit(limits.openMax, ownMax: limits.openInvitationsPerPrincipalMax)
   }
 
   /// Opens an invitation.
@@ -136,7 +136,7 @@ package final class InvitationBroker: Sendable {
         let refusal = self.state.withLock { state -> (any Error)? in
           guard !Task.isCancelled else { return CancellationError() }
           guard let open = state[invitationID] else { return MessageError.permissionDenied }
-          guard open.waiters.count < self.limits.callsAtATimeMax else { return MessageError.mailboxFull }
+          guard open.waiters.count < self.limits.concurrentCallsPerInvitationMax else { return MessageError.mailboxFull }
           state[invitationID]?.waiters[call] = waiter
           open.questions.yield(JoinerMessage(call: call, message: message))
           return nil

@@ -30,7 +30,7 @@ struct Applier: Sendable {
     var pending: [(pending: PendingChange, result: Result<LogIndex, StoreError>)] = []
     /// Whether an entry changed data that a member needs to find the other members; see
     /// ``SectorStore/clusterMemberFactPrefix``.
-    var concernsMembers = false
+    var changedMembersOrCredentials = false
     /// Whether damage on this disk kept a change from being applied. Replicas that are added later would apply it, so
     /// they must get a snapshot instead of these entries.
     var wasDamaged = false
@@ -121,7 +121,7 @@ struct Applier: Sendable {
           $0.applyWithoutEffects(index: entry.index, term: entry.term, logBytes: entry.logBytes, blocks: [])
         }
       case .membership(let bytes):
-        applied.concernsMembers = true
+        applied.changedMembersOrCredentials = true
         self.live.state.withLock {
           $0.setFact(SectorStore.membershipFactKey, SectorStore.membershipFactValue(bytes, at: entry.index))
           $0.applyWithoutEffects(index: entry.index, term: entry.term, logBytes: entry.logBytes, blocks: [])
@@ -132,7 +132,7 @@ struct Applier: Sendable {
           self.live.state.withLock { $0.apply(effects) }
           records = body.records
           facts = body.facts
-          if body.changesMembersOrCredentials { applied.concernsMembers = true }
+          if body.changesMembersOrCredentials { applied.changedMembersOrCredentials = true }
         } catch {
           switch error {
           case .failed, .io, .noSpace: throw error
@@ -171,7 +171,7 @@ struct Applier: Sendable {
         if case .value = state.record(inode) { true } else { false }
       }
       func isNewerThanIndex(_ inode: UInt64) -> Bool { inode > state.indexInodeMax }
-      return state.hasQuotaRecords(for: body)
+      return state.canUpdateQuotasWithoutDisk(for: body)
         && body.conditions.allSatisfy { isRecordStateInMemory($0.inode) }
         && body.records.allSatisfy { change in
           switch change {
@@ -266,7 +266,7 @@ struct Applier: Sendable {
   private func blockMapEdits(
     _ body: LoggedChange, _ damagedVersions: [UInt64: UInt64]
   ) throws(StoreError) -> BlockGroupEdits {
-    try self.finishRemovals(before: body)
+    try self.purgeBlocksOfReusedInodes(before: body)
     var edits = BlockGroupEdits()
     for case .remove(let inode) in body.records {
       // Give the removal a version that is later than any pinned one.
@@ -289,7 +289,7 @@ struct Applier: Sendable {
 
   /// If a change uses the number of a removed inode again, removes the rest of that inode's blocks first. Otherwise,
   /// they could not be told from blocks of the new inode, which may have the same versions.
-  private func finishRemovals(before body: LoggedChange) throws(StoreError) {
+  private func purgeBlocksOfReusedInodes(before body: LoggedChange) throws(StoreError) {
     let inodes = self.live.state.withLock { state in
       body.records.compactMap { change -> UInt64? in
         guard case .put(let record) = change, state.hasTruncation(of: record.inode, after: record.version) else {
@@ -373,20 +373,20 @@ struct Applier: Sendable {
     var items: [AppliedState.BlockGroupEdit] = []
     /// Truncations by inode that affect too many groups to edit all of them.
     var truncations: [UInt64: BlockTruncation] = [:]
-    private var places: [BlockGroupKey: Int] = [:]
+    private var itemIndexByKey: [BlockGroupKey: Int] = [:]
 
     func find(_ key: BlockGroupKey) -> Int? {
       if self.items.count <= 8 { return self.items.firstIndex { $0.key == key } }
-      return self.places[key]
+      return self.itemIndexByKey[key]
     }
 
     @discardableResult
     mutating func append(_ edit: AppliedState.BlockGroupEdit) -> Int {
       self.items.append(edit)
       if self.items.count == 9 {
-        for (place, item) in self.items.enumerated() { self.places[item.key] = place }
+        for (place, item) in self.items.enumerated() { self.itemIndexByKey[item.key] = place }
       } else if self.items.count > 9 {
-        self.places[edit.key] = self.items.count - 1
+        self.itemIndexByKey[edit.key] = self.items.count - 1
       }
       return self.items.count - 1
     }

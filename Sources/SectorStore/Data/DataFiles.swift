@@ -18,7 +18,7 @@ final class DataFiles: Sendable {
   private struct OpenFiles {
     var files: [any StoreFile] = []
     /// Number of slots in the last file.
-    var lastCapacity = 0
+    var lastFileSlotCount = 0
   }
 
   init(
@@ -34,7 +34,7 @@ final class DataFiles: Sendable {
     for name in try files.list(directory) where name.hasPrefix(prefix + "-") {
       guard name == Self.name(prefix, opened.files.count) else { break }
       let file = try files.open(directory + "/" + name, create: false)
-      opened.lastCapacity = min(Int(try file.size()) / slotBytes, self.slotsPerFile)
+      opened.lastFileSlotCount = min(Int(try file.size()) / slotBytes, self.slotsPerFile)
       opened.files.append(file)
     }
     self.opened = Mutex(opened)
@@ -42,7 +42,7 @@ final class DataFiles: Sendable {
 
   /// The number of slots that the files have now.
   var totalSlotCount: Int {
-    self.opened.withLock { $0.files.isEmpty ? 0 : ($0.files.count - 1) * self.slotsPerFile + $0.lastCapacity }
+    self.opened.withLock { $0.files.isEmpty ? 0 : ($0.files.count - 1) * self.slotsPerFile + $0.lastFileSlotCount }
   }
 
   /// Adds at least `count` slots, durably. Throws if that would leave less than `reserved` bytes free on the disk.
@@ -51,10 +51,10 @@ final class DataFiles: Sendable {
   func grow(by count: Int, reserved: UInt64, isMinimal: Bool = false) throws(FileError) {
     var missing = count
     while missing > 0 {
-      let (fileCount, lastCapacity) = self.opened.withLock { ($0.files.count, $0.lastCapacity) }
-      let isNew = fileCount == 0 || lastCapacity == self.slotsPerFile
-      let before = isNew ? 0 : lastCapacity
-      let (wanted, fitting) = try self.growthStep(for: missing, reserved: reserved)
+      let (fileCount, lastFileSlotCount) = self.opened.withLock { ($0.files.count, $0.lastFileSlotCount) }
+      let isNew = fileCount == 0 || lastFileSlotCount == self.slotsPerFile
+      let before = isNew ? 0 : lastFileSlotCount
+      let (wanted, fitting) = try self.slotCountsForGrowth(for: missing, reserved: reserved)
       let step = min(isMinimal ? missing : wanted, self.slotsPerFile - before)
       guard step <= fitting else { throw .noSpace }
       let number = isNew ? fileCount : fileCount - 1
@@ -67,7 +67,7 @@ final class DataFiles: Sendable {
       if isNew { try self.files.syncDirectory(self.directory) }
       self.opened.withLock {
         if isNew { $0.files.append(file) }
-        $0.lastCapacity = before + step
+        $0.lastFileSlotCount = before + step
       }
       missing -= step
     }
@@ -75,7 +75,7 @@ final class DataFiles: Sendable {
 
   /// The number of slots to add if `missing` are needed, and the number that fits on the disk. A full growth step is
   /// used if the disk has space for it.
-  private func growthStep(for missing: Int, reserved: UInt64) throws(FileError) -> (wanted: Int, fitting: Int) {
+  private func slotCountsForGrowth(for missing: Int, reserved: UInt64) throws(FileError) -> (wanted: Int, fitting: Int) {
     let available = Int(try self.files.freeBytes(self.directory)) - Int(reserved)
     let fitting = max(available / self.slotBytes, 0)
     return (fitting >= self.growthSlots ? max(missing, self.growthSlots) : missing, fitting)
@@ -95,7 +95,7 @@ final class DataFiles: Sendable {
       .map { $0 * self.slotsPerFile..<($0 + 1) * self.slotsPerFile }
   }
 
-  func hasDiskSpaceElseRelease(_ run: SlotRun) -> Bool {
+  func isAllocatedElseDeallocate(_ run: SlotRun) -> Bool {
     guard let (file, bytes) = self.byteRangeInOneFile(of: run) else { return true }
     return file.isAllocatedElseDeallocate(bytes)
   }
@@ -114,7 +114,7 @@ final class DataFiles: Sendable {
   func allocateSparseRuns(
     lastOf runs: [SlotRun], missing: Int, reserved: UInt64, isMinimal: Bool = false
   ) throws(FileError) -> Int {
-    let (wanted, fitting) = try self.growthStep(for: missing, reserved: reserved)
+    let (wanted, fitting) = try self.slotCountsForGrowth(for: missing, reserved: reserved)
     let needed = isMinimal ? missing : wanted
     var slotCount = 0
     var allocated: [(file: any StoreFile, bytes: Range<UInt64>)] = []

@@ -69,10 +69,10 @@ struct AppliedState: Sendable {
   /// An earlier state of a group, valid from its version to before `until`.
   private struct SupersededBlockGroup {
     var group: BlockGroup
-    var until: UInt64
+    var supersededAtVersion: UInt64
     /// Whether the group is known to have had this state since its version. False for holes: they have no row with a
     /// version, so the state may have begun later.
-    var isExact: Bool
+    var isStartVersionKnown: Bool
     /// Slots, with their positions, for which this is the newest kept group that uses them.
     var last: [(slot: UInt64, position: Int)]
   }
@@ -214,8 +214,8 @@ struct AppliedState: Sendable {
   /// ``isFullyPinned(_:version:)``.
   func pastBlockGroup(_ key: BlockGroupKey, version: UInt64, isWhole: Bool) -> BlockGroup? {
     guard let chain = self.supersededBlockGroups[key.inode]?[key] else { return nil }
-    let item = chain.last { $0.group.version <= version && version < $0.until }
-    return item.flatMap { isWhole || $0.isExact ? $0.group : nil }
+    let item = chain.last { $0.group.version <= version && version < $0.supersededAtVersion }
+    return item.flatMap { isWhole || $0.isStartVersionKnown ? $0.group : nil }
   }
 
   /// The groups in the layers that a truncation of their inode affects.
@@ -364,9 +364,9 @@ struct AppliedState: Sendable {
     var chain = self.supersededBlockGroups[inode]?[edit.key] ?? []
     var old = base
     // A hole has no row with a version. So assume that it began when the last kept state ended.
-    if edit.base == nil { old.version = chain.last?.until ?? 0 }
+    if edit.base == nil { old.version = chain.last?.supersededAtVersion ?? 0 }
     if pins.keys.contains(where: { $0 >= old.version && $0 < edit.new.version }) {
-      chain.append(SupersededBlockGroup(group: old, until: edit.new.version, isExact: edit.base != nil, last: died))
+      chain.append(SupersededBlockGroup(group: old, supersededAtVersion: edit.new.version, isStartVersionKnown: edit.base != nil, last: died))
       self.lastSupersedingVersions[inode] = max(self.lastSupersedingVersions[inode] ?? 0, edit.new.version)
     } else {
       self.transferSlotOwnership(died, to: &chain, level: edit.key.level)
@@ -520,7 +520,7 @@ struct AppliedState: Sendable {
       var remaining: [SupersededBlockGroup] = []
       // Oldest first, so that the group that inherits a slot is already known to stay.
       for item in chain {
-        if pins.keys.contains(where: { $0 >= item.group.version && $0 < item.until }) {
+        if pins.keys.contains(where: { $0 >= item.group.version && $0 < item.supersededAtVersion }) {
           remaining.append(item)
         } else {
           self.transferSlotOwnership(item.last, to: &remaining, level: key.level)

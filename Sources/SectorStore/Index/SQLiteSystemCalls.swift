@@ -36,9 +36,9 @@ enum SQLiteSystemCalls {
   /// Suffix of the file that is replaced by memory. Other databases are not affected.
   private static let memoryFileSuffix = "/index.sqlite-shm"
 
-  private typealias Create = @convention(c) (UnsafePointer<CChar>, CUnsignedInt) -> CInt
+  private typealias MemfdCreateFunction = @convention(c) (UnsafePointer<CChar>, CUnsignedInt) -> CInt
   /// `memfd_create`, which the Glibc module does not declare; nil if the C library does not have it.
-  private static let create: Create? = dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: Create.self) }
+  private static let memfdCreate: MemfdCreateFunction? = dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: MemfdCreateFunction.self) }
   /// MFD_CLOEXEC of <linux/memfd.h>.
   private static let closesOnExec: CUnsignedInt = 1
 
@@ -49,7 +49,7 @@ enum SQLiteSystemCalls {
     }
     let (length, suffix) = (strlen(path), SQLiteSystemCalls.memoryFileSuffix.utf8.count)
     if length > suffix, strcmp(path + length - suffix, SQLiteSystemCalls.memoryFileSuffix) == 0,
-      let file = SQLiteSystemCalls.create?("index.sqlite-shm", SQLiteSystemCalls.closesOnExec), file >= 0
+      let file = SQLiteSystemCalls.memfdCreate?("index.sqlite-shm", SQLiteSystemCalls.closesOnExec), file >= 0
     {
       return file
     }

@@ -34,8 +34,8 @@ struct SessionHeaderTable: Sendable {
   private let countMax: Int
   private let sessionsPerOwnerMax: Int
   /// One item for each use, in order of log index. Items that are not a session's last use are skipped.
-  private var uses: [(index: LogIndex, session: SessionID)] = []
-  private var usesStart = 0
+  private var useLog: [(index: LogIndex, session: SessionID)] = []
+  private var useLogStart = 0
 
   init(countMax: Int, ownerCountMax: Int, headers: [SessionID: SessionHeader] = [:]) {
     self.countMax = max(countMax, 1)
@@ -43,7 +43,7 @@ struct SessionHeaderTable: Sendable {
     self.headers = headers
     for (session, header) in headers { self.byOwner[header.owner, default: []].insert(session) }
     // If one entry used several sessions, their identifiers decide the order, so that it is equal on all replicas.
-    self.uses = headers.map { ($0.value.lastUsed, $0.key) }.sorted { Self.isUsedEarlier($0, $1) }
+    self.useLog = headers.map { ($0.value.lastUsed, $0.key) }.sorted { Self.isUsedEarlier($0, $1) }
   }
 
   subscript(_ session: SessionID) -> SessionHeader? { self.headers[session] }
@@ -65,7 +65,7 @@ struct SessionHeaderTable: Sendable {
     self.byOwner[opening.owner, default: []].insert(opening.session)
     self.headers[opening.session] = SessionHeader(
       owner: opening.owner, openedAt: opening.openedAt, highest: 0, lastUsed: index)
-    self.uses.append((index, opening.session))
+    self.useLog.append((index, opening.session))
     return evicted
   }
 
@@ -74,10 +74,10 @@ struct SessionHeaderTable: Sendable {
     header.highestSequence = max(header.highestSequence, operation.sequence)
     if header.lastUsed != index {
       header.lastUsed = index
-      self.uses.append((index, operation.session))
+      self.useLog.append((index, operation.session))
     }
     self.headers[operation.session] = header
-    if self.uses.count - self.usesStart > 2 * self.headers.count + 1_024 { self.compactUses() }
+    if self.useLog.count - self.useLogStart > 2 * self.headers.count + 1_024 { self.compactUses() }
   }
 
   private mutating func remove(_ session: SessionID) {
@@ -92,27 +92,27 @@ struct SessionHeaderTable: Sendable {
   }
 
   private mutating func leastRecentlyUsed() -> SessionID? {
-    while self.usesStart < self.uses.count {
-      let first = self.uses[self.usesStart]
+    while self.useLogStart < self.useLog.count {
+      let first = self.useLog[self.useLogStart]
       if self.headers[first.session]?.lastUsed == first.index {
         // Of the sessions that one entry used last, take the lowest, regardless of the order of its operations.
         var lowest = first.session
-        var next = self.usesStart + 1
-        while next < self.uses.count, self.uses[next].index == first.index {
-          let other = self.uses[next].session
+        var next = self.useLogStart + 1
+        while next < self.useLog.count, self.useLog[next].index == first.index {
+          let other = self.useLog[next].session
           if self.headers[other]?.lastUsed == first.index, Self.isLower(other, lowest) { lowest = other }
           next += 1
         }
         return lowest
       }
-      self.usesStart += 1
+      self.useLogStart += 1
     }
     return nil
   }
 
   private mutating func compactUses() {
-    self.uses = self.uses[self.usesStart...].filter { self.headers[$0.session]?.lastUsed == $0.index }
-    self.usesStart = 0
+    self.useLog = self.useLog[self.useLogStart...].filter { self.headers[$0.session]?.lastUsed == $0.index }
+    self.useLogStart = 0
   }
 
   private static func isUsedEarlier(

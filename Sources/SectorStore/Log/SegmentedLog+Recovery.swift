@@ -32,7 +32,7 @@ extension SegmentedLog {
       return log
     } catch {
       guard case .damaged(let place) = error else { throw error }
-      guard let first = segments.indices.dropFirst().last(where: { empty.canLogBegin(at: segments[$0], covered) })
+      guard let first = segments.indices.dropFirst().last(where: { empty.isLogCompleteIfStarting(at: segments[$0], covered) })
       else {
         throw error
       }
@@ -69,7 +69,7 @@ extension SegmentedLog {
 
   /// Whether a log that begins with this segment is complete: all entries before it are covered, and it has the hard
   /// state, with which each segment begins. A segment without any frame may not contain the hard state yet.
-  private func canLogBegin(
+  private func isLogCompleteIfStarting(
     at segment: (sequence: UInt64, file: any StoreFile, bytes: Int), _ covered: LogIndex
   ) -> Bool {
     guard let bytes = try? segment.file.readUpTo(count: segment.bytes, at: 0),
@@ -127,7 +127,7 @@ extension SegmentedLog {
     }
     // Check earlier segments, too. If a truncation is damaged, the removed entries reappear, and their number can match
     // the first index of the next segment.
-    if bytes.withUnsafeBytes({ self.wasDurable(at: self.end, $0) }) {
+    if bytes.withUnsafeBytes({ self.laterFrameProvesDurable(at: self.end, $0) }) {
       throw .damaged(.log(segment: sequence, offset: UInt64(self.end)))
     }
     guard isLast else { return }
@@ -160,7 +160,7 @@ extension SegmentedLog {
   }
 
   /// Whether a later frame proves that the frame at this offset was written completely.
-  private func wasDurable(at offset: Int, _ bytes: UnsafeRawBufferPointer) -> Bool {
+  private func laterFrameProvesDurable(at offset: Int, _ bytes: UnsafeRawBufferPointer) -> Bool {
     let segmentNonce = self.segments[self.segments.count - 1].segmentNonce
     var later = offset + 8
     while later + LogFrameHeader.headerBytes <= bytes.count {

@@ -323,7 +323,7 @@ package struct SegmentedLog: Sendable {
   /// A file to create on another thread and to pass to ``addSpare(_:)``, so that no write waits for it when the last
   /// segment is full. Nil if a spare exists, while the last segment is less than half full, or if this file was
   /// requested before.
-  mutating func spareToMake() -> SpareSegmentFile? {
+  mutating func claimSpareToCreate() -> SpareSegmentFile? {
     let tail = self.segments[self.segments.count - 1]
     guard self.spares.isEmpty, self.end > tail.byteCount / 2, self.spareRequestedAtSegment != tail.sequence else {
       return nil

@@ -102,7 +102,7 @@ struct Writer: Sendable {
       for slots in files.slotsOfSparseFiles {
         _ = self.withSlotPool(level) {
           $0.withdrawFreeSlots(.max, from: slots, length: files.slotsPerDeallocation) {
-            !files.hasDiskSpaceElseRelease($0)
+            !files.isAllocatedElseDeallocate($0)
           }
         }
       }
@@ -365,7 +365,7 @@ struct Writer: Sendable {
     var runs: [SlotRun] = []
     for attempt in 0..<2 {
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
-      try self.growFilesLeavingBytes(level, for: count, reserved: self.configuration.bytesLeftForLog)
+      try self.growDataFilesIfSpaceAllows(level, for: count, reserved: self.configuration.bytesLeftForLog)
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
       if attempt == 0 {
         guard self.freeSlotsByCheckpoint() else { break }
@@ -375,7 +375,7 @@ struct Writer: Sendable {
     guard isFirm else { throw .noSpace }
     repeat {
       // Take only the slots needed now: log and index need the same space, and a quota may allow no more.
-      try self.growFilesLeavingBytes(level, for: count, reserved: 0, isMinimal: true)
+      try self.growDataFilesIfSpaceAllows(level, for: count, reserved: 0, isMinimal: true)
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
     } while self.reserve.releasePart()
     throw .noSpace
@@ -383,7 +383,7 @@ struct Writer: Sendable {
 
   /// Grows the data files until `count` slots are free, if that leaves `reserved` bytes of the disk free. Otherwise,
   /// fewer slots may be free.
-  private mutating func growFilesLeavingBytes(
+  private mutating func growDataFilesIfSpaceAllows(
     _ level: UInt8, for count: Int, reserved: Int, isMinimal: Bool = false
   ) throws(StoreError) {
     let files = self.files(level)

@@ -120,7 +120,7 @@ package enum QuotaCommand: Hashable, Sendable {
   case count(after: UInt64, through: UInt64, isLast: Bool)
 
   /// The most inode numbers that one `count` covers. More would delay other changes.
-  package static let inodesPerCountMax: UInt64 = 256
+  package static let inodesPerCountCommandMax: UInt64 = 256
 
   static let factKey = "quota-command"
 
@@ -157,7 +157,7 @@ package enum QuotaCommand: Hashable, Sendable {
       case 3:
         let (first, last): (UInt64, UInt64) = (try reader.read(), try reader.read())
         let flag: UInt8 = try reader.read()
-        guard reader.isAtEnd, last > first, last - first <= Self.inodesPerCountMax, last < .max, flag <= 1 else {
+        guard reader.isAtEnd, last > first, last - first <= Self.inodesPerCountCommandMax, last < .max, flag <= 1 else {
           return nil
         }
         self = .count(after: first, through: last, isLast: flag == 1)

@@ -103,11 +103,11 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
   func scopes(covering inode: CountedInode, _ newParents: [UInt64: [UInt64]]) throws(StoreError) -> [QuotaScope] {
     var found: [QuotaScope] = []
     if self.quotas.quota(.store, counting: inode.inode) != nil { found.append(.store) }
-    if self.quotas.hasOwners {
+    if self.quotas.hasOwnerQuotas {
       let owner = QuotaScope.owner(inode.usage.owner)
       if self.quotas.quota(owner, counting: inode.inode) != nil { found.append(owner) }
     }
-    if self.quotas.hasDirectories {
+    if self.quotas.hasDirectoryQuotas {
       for directory in try self.limitedDirectories(from: inode.parents, newParents)
       where self.quotas.quota(.directory(directory), counting: inode.inode) != nil {
         found.append(.directory(directory))
@@ -139,7 +139,7 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
   private func inodesBelowMovedDirectories(
     _ items: [InodeChange], _ newParents: [UInt64: [UInt64]]
   ) throws(StoreError) -> Set<UInt64> {
-    guard self.quotas.hasDirectories else { return [] }
+    guard self.quotas.hasDirectoryQuotas else { return [] }
     var found: Set<UInt64> = []
     for item in items {
       guard let old = item.old, let new = item.new, old.usage.isDirectory, old.parents != new.parents,
@@ -243,7 +243,7 @@ extension LiveState {
 
 extension AppliedState {
   /// Whether ``LiveState/quotaUpdates(for:refusesDamaged:)`` needs no I/O, because all necessary records are in memory.
-  mutating func hasQuotaRecords(for body: LoggedChange) -> Bool {
+  mutating func canUpdateQuotasWithoutDisk(for body: LoggedChange) -> Bool {
     if body.facts.contains(where: { $0.key == QuotaCommand.factKey }) { return false }
     if self.quotas.isEmpty { return true }
     return body.records.allSatisfy { change in
@@ -254,12 +254,12 @@ extension AppliedState {
         if let old, RecordUsage(record: old.bytes).isDirectory { return false }
         parents += new.parents
       }
-      return !self.quotas.hasDirectories || self.hasRecordsOfAncestors(parents)
+      return !self.quotas.hasDirectoryQuotas || self.areAncestorRecordsInMemory(parents)
     }
   }
 
   /// Whether the records of these directories, and of all directories above them, are in memory.
-  fileprivate mutating func hasRecordsOfAncestors(_ directories: [UInt64]) -> Bool {
+  fileprivate mutating func areAncestorRecordsInMemory(_ directories: [UInt64]) -> Bool {
     var waiting = directories
     var count = 0
     while let directory = waiting.popLast() {
@@ -309,7 +309,7 @@ extension SectorStore {
       changes.allSatisfy { change in
         guard case .value(let old) = state.record(change.inode) else { return false }
         let isMoved = old?.parents != change.new?.parents && old != nil && change.new?.usage.isDirectory == true
-        return !isMoved && state.hasRecordsOfAncestors((old?.parents ?? []) + (change.new?.parents ?? []))
+        return !isMoved && state.areAncestorRecordsInMemory((old?.parents ?? []) + (change.new?.parents ?? []))
       }
     }
   }
@@ -322,7 +322,7 @@ extension SectorStore {
     try self.live.throwIfFailed()
     let quotas = self.live.state.withLock { $0.quotas }
     var found: [Quota] = []
-    if let inode, quotas.hasDirectories {
+    if let inode, quotas.hasDirectoryQuotas {
       // A file can have names in several directories. Follow only the first name.
       var next: UInt64? = inode
       var count = 0

@@ -4,9 +4,9 @@
 struct QuotaTable: Sendable {
   private var quotas: [QuotaScope: Quota] = [:]
   /// Whether there are limits for owners.
-  private(set) var hasOwners = false
+  private(set) var hasOwnerQuotas = false
   /// Whether there are limits for directories.
-  private(set) var hasDirectories = false
+  private(set) var hasDirectoryQuotas = false
 
   init() {}
 
@@ -28,8 +28,8 @@ struct QuotaTable: Sendable {
     set {
       let isKnown = self.quotas.updateOrRemove(newValue, forKey: scope)
       guard isKnown != (newValue != nil) else { return }
-      self.hasOwners = self.quotas.keys.contains { if case .owner = $0 { true } else { false } }
-      self.hasDirectories = self.quotas.keys.contains { if case .directory = $0 { true } else { false } }
+      self.hasOwnerQuotas = self.quotas.keys.contains { if case .owner = $0 { true } else { false } }
+      self.hasDirectoryQuotas = self.quotas.keys.contains { if case .directory = $0 { true } else { false } }
     }
   }
 

@@ -351,12 +351,12 @@ extension SectorStore {
         continuation.resume(returning: .failure(refusal))
         return
       }
-      self.startScrubs()
+      self.startScrubThread()
     }
     return try result.get()
   }
 
-  private func startScrubs() {
+  private func startScrubThread() {
     let starts = self.scrubs.withLock { queue in
       guard !queue.isThreadRunning, !queue.jobs.isEmpty else { return false }
       queue.isThreadRunning = true
@@ -389,7 +389,7 @@ extension SectorStore {
 
   /// Refuses the waiting and all further jobs, and waits for the running one. Call this after the write queue has
   /// refused its jobs, so that the running job does not wait for the writing thread.
-  func stopScrubs() {
+  func stopScrubThread() {
     let refused = self.scrubs.withLock { queue in
       defer { queue.jobs.removeAll() }
       queue.isStopped = true

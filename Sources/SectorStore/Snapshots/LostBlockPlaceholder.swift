@@ -9,21 +9,21 @@
 /// not match the file's integrity tree. No commit may contain a placeholder, so no other block is taken for one.
 package enum LostBlockPlaceholder {
   /// The first bytes. The checksum follows (4 bytes, little-endian), and zeros.
-  private static let beginning: [UInt8] = Array("blocktree: this block was lost: ".utf8)
+  private static let magicPrefix: [UInt8] = Array("blocktree: this block was lost: ".utf8)
 
   /// - Parameter checksum: the checksum of the lost block.
   package static func bytes(checksum: UInt32, byteCount: Int) -> [UInt8] {
     var writer = ByteWriter()
     writer.bytes.reserveCapacity(byteCount)
-    writer.append(raw: self.beginning)
+    writer.append(raw: self.magicPrefix)
     writer.append(checksum)
     return writer.bytes + [UInt8](repeating: 0, count: byteCount - writer.bytes.count)
   }
 
   /// The checksum of the lost block; nil if the bytes are not a placeholder.
   static func lostChecksum(in block: UnsafeRawBufferPointer) -> UInt32? {
-    guard block.count >= self.beginning.count + 4, block.starts(with: self.beginning) else { return nil }
-    return UInt32(littleEndian: block.loadUnaligned(fromByteOffset: self.beginning.count, as: UInt32.self))
+    guard block.count >= self.magicPrefix.count + 4, block.starts(with: self.magicPrefix) else { return nil }
+    return UInt32(littleEndian: block.loadUnaligned(fromByteOffset: self.magicPrefix.count, as: UInt32.self))
   }
 
   /// Whether any of these blocks is a placeholder.

@@ -22,7 +22,7 @@ struct SnapshotImportState: Sendable {
   /// The group whose blocks have arrived only in part, with that part.
   private var partial: (blocks: SnapshotBlocks, group: BlockGroup)?
   /// The record that the last blocks belong to.
-  private var lastBlocksRecord: (inode: UInt64, version: UInt64)?
+  private var recordOfLastBlocks: (inode: UInt64, version: UInt64)?
   /// The highest sequence number of each session.
   private var highestSequences: [SessionID: UInt64] = [:]
   /// The error because of which no more items are accepted.
@@ -282,14 +282,14 @@ struct SnapshotImportState: Sendable {
 
   /// The version of an inode's record; nil if none has arrived.
   private mutating func version(_ inode: UInt64) throws(SnapshotImportError) -> UInt64? {
-    if let last = self.lastBlocksRecord, last.inode == inode { return last.version }
+    if let last = self.recordOfLastBlocks, last.inode == inode { return last.version }
     let record: StoredRecord?
     do throws(StoreError) {
       record = if let state = self.layer.records[inode] { state.record } else { try self.storeIndex.record(inode) }
     } catch {
       throw .store(error)
     }
-    self.lastBlocksRecord = record.map { (inode, $0.version) }
+    self.recordOfLastBlocks = record.map { (inode, $0.version) }
     return record?.version
   }
 

@@ -18,7 +18,7 @@ enum FencingTokens {
   /// The token after which a leader continues.
   ///
   /// - Parameter written: the stored token, if any.
-  static func tokenToContinueAfter(in term: UInt64, written: UInt64?) -> UInt64 {
+  static func lastTokenAtTermStart(in term: UInt64, written: UInt64?) -> UInt64 {
     if self.areStored(in: term) { return written ?? self.unstoredTokenMax }
     return max(written ?? 0, term << 32)
   }
@@ -31,7 +31,7 @@ enum FencingTokens {
   ///   - milliseconds: the time of the restore or recovery, since 1970.
   static func lastTokenAfterRestore(written: UInt64?, former: UInt64, atMilliseconds milliseconds: UInt64) -> UInt64 {
     let seconds = min(milliseconds / 1_000, UInt64(UInt32.max))
-    let last = self.tokenToContinueAfter(in: former, written: written)
+    let last = self.lastTokenAtTermStart(in: former, written: written)
     let next =
       last < self.unstoredTokenMax ? self.restoredTokenMin + seconds << 24 : self.unstoredTokenMax + seconds << 16
     // Larger than the last token, even if a clock was set back.

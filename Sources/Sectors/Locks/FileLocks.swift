@@ -61,13 +61,13 @@ struct FileLocks: Hashable, Sendable {
       rest.append(Grant(holder: request.holder, kind: kind, range: request.range))
       self.holdings[request.holder] = TokenAndOwner(token: token, owner: request.owner)
     }
-    self.grants += Self.joined(rest)
+    self.grants += Self.mergingAdjacent(rest)
     self.grants.sort { ($0.holder, $0.range.lowerBound) < ($1.holder, $1.range.lowerBound) }
     if rest.isEmpty { self.holdings[request.holder] = nil }
   }
 
   /// Joins adjacent ranges of the same kind, to store as few as possible.
-  private static func joined(_ grants: [Grant]) -> [Grant] {
+  private static func mergingAdjacent(_ grants: [Grant]) -> [Grant] {
     var joined: [Grant] = []
     for grant in grants.sorted(by: { $0.range.lowerBound < $1.range.lowerBound }) {
       if let last = joined.last, last.kind == grant.kind, last.range.upperBound == grant.range.lowerBound {

@@ -17,12 +17,12 @@ struct LeaderLockTable: Sendable {
 
   private struct Lease {
     let inode: InodeNumber
-    var end: Instant
+    var expiresAt: Instant
   }
 
   private struct Waiter {
     let request: LockRequest
-    var end: Instant
+    var expiresAt: Instant
   }
 
   /// How to handle a request.
@@ -61,17 +61,17 @@ struct LeaderLockTable: Sendable {
   ///   - lastToken: the last stored token, if any.
   init(_ files: [InodeNumber: FileLocks] = [:], term: UInt64 = 0, lastToken: UInt64? = nil, at now: Instant) {
     let isRestarted = InjectedServiceFault.restartFencingTokens.isEnabled
-    self.lastToken = isRestarted ? 0 : FencingTokens.tokenToContinueAfter(in: term, written: lastToken)
+    self.lastToken = isRestarted ? 0 : FencingTokens.lastTokenAtTermStart(in: term, written: lastToken)
     for (inode, locks) in files {
       self.set(locks, of: inode)
-      for holder in locks.holdings.keys { self.leases[holder] = Lease(inode: inode, end: now + LockLimits.lease) }
+      for holder in locks.holdings.keys { self.leases[holder] = Lease(inode: inode, expiresAt: now + LockLimits.lease) }
     }
   }
 
   var fileCount: Int { self.files.count }
 
   /// Whether any holder may still rely on a lock.
-  func hasLeases(at now: Instant) -> Bool { self.leases.values.contains { $0.end > now } }
+  func hasLeases(at now: Instant) -> Bool { self.leases.values.contains { $0.expiresAt > now } }
 
   private mutating func set(_ locks: FileLocks, of inode: InodeNumber) {
     let former = Set((self.files[inode]?.holdings ?? [:]).values.map(\.owner))
@@ -85,7 +85,7 @@ struct LeaderLockTable: Sendable {
   }
 
   private func hasExpired(_ holder: LockHolder, at now: Instant) -> Bool {
-    InjectedServiceFault.endLocksEarly.isEnabled || (self.leases[holder].map { $0.end <= now } ?? true)
+    InjectedServiceFault.endLocksEarly.isEnabled || (self.leases[holder].map { $0.expiresAt <= now } ?? true)
   }
 
   /// The lock that excludes a request, or nil.
@@ -179,7 +179,7 @@ struct LeaderLockTable: Sendable {
     of request: LockRequest, _ kind: LockKind, _ locks: FileLocks, _ inode: InodeNumber, _ mayUseReserve: Bool,
     at now: Instant
   ) -> SectorError? {
-    var waiters = (self.waiting[inode] ?? []).filter { $0.end > now }
+    var waiters = (self.waiting[inode] ?? []).filter { $0.expiresAt > now }
     defer { self.waiting[inode] = waiters.isEmpty ? nil : waiters }
     let place = waiters.firstIndex { $0.request.holder == request.holder }
     var owner = locks.conflict(with: request).flatMap { locks.holdings[$0.holder]?.owner }
@@ -195,7 +195,7 @@ struct LeaderLockTable: Sendable {
       return nil
     }
     if request.queues {
-      let waiter = Waiter(request: request, end: now + LockLimits.queuePositionTimeout)
+      let waiter = Waiter(request: request, expiresAt: now + LockLimits.queuePositionTimeout)
       let own = waiters.count { $0.request.owner == request.owner }
       if let place {
         waiters[place] = waiter
@@ -216,7 +216,7 @@ struct LeaderLockTable: Sendable {
     if change.locks.holdings[holder] == nil {
       self.leases[holder] = nil
     } else {
-      self.leases[holder] = Lease(inode: change.inode, end: now + LockLimits.lease)
+      self.leases[holder] = Lease(inode: change.inode, expiresAt: now + LockLimits.lease)
     }
   }
 
@@ -224,7 +224,7 @@ struct LeaderLockTable: Sendable {
   mutating func revert(_ locks: FileLocks, of inode: InodeNumber, at now: Instant) {
     for holder in (self.files[inode]?.holdings ?? [:]).keys { self.leases[holder] = nil }
     self.set(locks, of: inode)
-    for holder in locks.holdings.keys { self.leases[holder] = Lease(inode: inode, end: now + LockLimits.lease) }
+    for holder in locks.holdings.keys { self.leases[holder] = Lease(inode: inode, expiresAt: now + LockLimits.lease) }
   }
 
   // MARK: Leases
@@ -235,7 +235,7 @@ struct LeaderLockTable: Sendable {
   mutating func renewLeasesReturningLost(_ holders: [LockHolder], at now: Instant) -> [LockHolder] {
     holders.filter { holder in
       guard self.acceptsLeaseRenewals, !self.hasExpired(holder, at: now) else { return true }
-      self.leases[holder]?.end = now + LockLimits.lease
+      self.leases[holder]?.expiresAt = now + LockLimits.lease
       return false
     }
   }
@@ -243,7 +243,7 @@ struct LeaderLockTable: Sendable {
   /// Files with expired leases, and the locks that remain on them. Returns as many files as fit in one log entry.
   func filesWithExpiredLeases(at now: Instant) -> [(inode: InodeNumber, locks: FileLocks)] {
     var inodes: Set<InodeNumber> = []
-    for lease in self.leases.values where lease.end <= now && inodes.count < Self.expiredFilesMax {
+    for lease in self.leases.values where lease.expiresAt <= now && inodes.count < Self.expiredFilesMax {
       inodes.insert(lease.inode)
     }
     return inodes.sorted().compactMap { inode in
@@ -259,7 +259,7 @@ struct LeaderLockTable: Sendable {
   /// Removes queued holders that no longer retry.
   mutating func removeExpiredWaiters(at now: Instant) {
     if self.waiting.isEmpty { return }
-    self.waiting = self.waiting.filter { $0.value.contains { $0.end > now } }
+    self.waiting = self.waiting.filter { $0.value.contains { $0.expiresAt > now } }
   }
 
   /// Removes expired locks and their leases. Call this when the result of ``filesWithExpiredLeases(at:)`` is in the

@@ -28,7 +28,7 @@ struct OpenInodes: Sendable {
   private var expiries: [InodeNumber: [LockHolder: Instant]] = [:]
   private var inodeByHandle: [LockHolder: InodeNumber] = [:]
   /// Until this time, inodes may be open that were not reported to this leader.
-  private var unreportedUntil: Instant?
+  private var assumesAllOpenUntil: Instant?
   /// When an open inode was last reported, or this leader began and something was open before.
   private var lastReportReceivedAt: Instant?
   /// State of the stored mark that some inode is open; nil if the mark is not set.
@@ -48,14 +48,14 @@ struct OpenInodes: Sendable {
   init(isMarked: Bool, at now: Instant) {
     guard isMarked else { return }
     self.anyOpenMark = .stored
-    self.unreportedUntil = now + LockLimits.lease
+    self.assumesAllOpenUntil = now + LockLimits.lease
     // Keep the mark for longer than a lease: it makes the leader remove files without a name that are closed by then.
     self.lastReportReceivedAt = now
   }
 
   /// Whether an inode is open, or may be.
   func isOpen(_ inode: InodeNumber, at now: Instant) -> Bool {
-    if let unreportedUntil, unreportedUntil > now { return true }
+    if let assumesAllOpenUntil, assumesAllOpenUntil > now { return true }
     return self.expiries[inode]?.values.contains { $0 > now } ?? false
   }
 
@@ -85,12 +85,12 @@ struct OpenInodes: Sendable {
     for ends in self.expiries.values {
       for (opening, end) in ends where end <= now { self.close(opening) }
     }
-    if let unreportedUntil, unreportedUntil <= now { self.unreportedUntil = nil }
+    if let assumesAllOpenUntil, assumesAllOpenUntil <= now { self.assumesAllOpenUntil = nil }
   }
 
   /// Whether to remove the cluster's mark that files may be open, because none has been open for about a minute.
   func isAnyOpenMarkObsolete(at now: Instant) -> Bool {
-    guard case .stored = self.anyOpenMark, self.inodeByHandle.isEmpty, self.unreportedUntil == nil else { return false }
+    guard case .stored = self.anyOpenMark, self.inodeByHandle.isEmpty, self.assumesAllOpenUntil == nil else { return false }
     return self.lastReportReceivedAt.map { $0 + Self.anyOpenMarkRemovalDelay <= now } ?? true
   }
 

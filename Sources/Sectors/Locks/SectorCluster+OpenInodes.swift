@@ -18,10 +18,10 @@ extension SectorCluster {
   package func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError) {
     for open in opened { try self.requireOwnGeneration(open.fileID) }
     let term = try await self.requireLeadingTerm()
-    let result = self.state.withLock { state -> Result<ChangesBeforeOpening, SectorError> in
+    let result = self.state.withLock { state -> Result<ChangesAwaitedByOpen, SectorError> in
       guard state.term == term else { return .failure(.leadershipLost) }
       for opening in closed { state.openInodes.close(opening) }
-      var awaited = ChangesBeforeOpening()
+      var awaited = ChangesAwaitedByOpen()
       if opened.isEmpty { return .success(awaited) }
       switch state.openInodes.anyOpenMark {
       case .stored: break
@@ -71,13 +71,13 @@ extension SectorCluster {
   }
 
   /// Changes that must finish before the inodes count as open.
-  private struct ChangesBeforeOpening {
+  private struct ChangesAwaitedByOpen {
     /// Stores the mark that something is open.
     var mark: PendingChange?
     var removals: [PendingChange] = []
   }
 
-  private func finish(_ awaited: ChangesBeforeOpening, in term: UInt64) async throws(SectorError) {
+  private func finish(_ awaited: ChangesAwaitedByOpen, in term: UInt64) async throws(SectorError) {
     if let change = awaited.mark {
       do throws(SectorError) { try await self.waitUntilDurable(.success(change)) } catch {
         self.setAnyOpenMark(nil, insteadOf: change, in: term)

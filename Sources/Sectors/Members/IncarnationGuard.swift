@@ -14,7 +14,7 @@ package import Trust
 package final class IncarnationGuard: Sendable {
   private struct State {
     var present: ClusterIncarnation
-    var isOver = false
+    var isSuperseded = false
   }
 
   package let generation: UInt64
@@ -49,8 +49,8 @@ package final class IncarnationGuard: Sendable {
   /// - Throws: `staleIncarnation` if the other process's incarnation is over; `notServing` if the one here is;
   ///   `invalid` for a claim without a valid warrant.
   package func check(incarnation: UInt64, warrant: [UInt8]) throws(MemberError) {
-    let (present, isOver) = self.state.withLock { ($0.present, $0.isOver) }
-    guard !isOver else { throw .notServing }
+    let (present, isSuperseded) = self.state.withLock { ($0.present, $0.isSuperseded) }
+    guard !isSuperseded else { throw .notServing }
     let claimed: ClusterIncarnation
     if warrant.isEmpty {
       guard incarnation <= 1 else { throw .invalid(field: "warrant") }
@@ -77,8 +77,8 @@ package final class IncarnationGuard: Sendable {
   private func end(by warrant: RecoveryWarrant) throws(MemberError) {
     if InjectedServiceFault.keepSupersededData.isEnabled { return }
     let isNews = self.state.withLock { state in
-      guard !state.isOver, ClusterIncarnation(warrant).supersedes(state.present) else { return false }
-      if self.hasStore { state.isOver = true } else { state.present = ClusterIncarnation(warrant) }
+      guard !state.isSuperseded, ClusterIncarnation(warrant).supersedes(state.present) else { return false }
+      if self.hasStore { state.isSuperseded = true } else { state.present = ClusterIncarnation(warrant) }
       return true
     }
     if isNews { self.newerIncarnationFound(warrant) }

@@ -67,12 +67,12 @@ final class IncomingMemberStream: StreamReceiver {
     }
   }
 
-  func receivedAll() { self.finish(nil) }
+  func peerFinishedSending() { self.finish(nil) }
 
   func becameWritable() {}
 
   /// Ends the stream. Otherwise it would delay the server's shutdown.
-  func serverStopping() { self.finish(MemberError.notServing) }
+  func serverBeganShutdown() { self.finish(MemberError.notServing) }
 
   private func finish(_ error: (any Error)?) {
     self.isOver = true

@@ -25,16 +25,16 @@ final class MemberLink: Sendable {
   private struct State {
     var queue: MemberQueue
     /// Whether the link is pausing before its next attempt. All messages are dropped meanwhile.
-    var isResting = false
+    var isBackingOff = false
     var isOpen = false
     var isClosed = false
     /// Whether a task is checking if the member's process has ended.
-    var isWatched = false
+    var isProbingForProcessEnd = false
     var connection: NodeConnection?
     /// Wakes the stream's sender; nil while the stream is closed.
     var wakeSignal: WakeSignal?
     /// Whether messages were added since the last signal.
-    var hasNews = false
+    var hasUnsignalledMessages = false
     var failure: StatusDetails?
   }
 
@@ -79,16 +79,16 @@ final class MemberLink: Sendable {
   /// Queues a message. Does not block, and does not wake the sender: call ``flush()`` for that.
   func send(_ message: MemberMessage) {
     self.state.withLock { state in
-      if state.isClosed || state.isResting { return state.queue.countDroppedByLink() }
+      if state.isClosed || state.isBackingOff { return state.queue.countDroppedByLink() }
       state.queue.add(message)
-      state.hasNews = true
+      state.hasUnsignalledMessages = true
     }
   }
 
   func flush() {
     let wakeSignal = self.state.withLock { state in
-      defer { state.hasNews = false }
-      return state.hasNews ? state.wakeSignal : nil
+      defer { state.hasUnsignalledMessages = false }
+      return state.hasUnsignalledMessages ? state.wakeSignal : nil
     }
     wakeSignal?.scheduleWakeup()
   }
@@ -146,14 +146,14 @@ final class MemberLink: Sendable {
   /// stopping process may close its connections shortly before its listening socket.
   private func probeForProcessEnd() async {
     let isFirst = self.state.withLock { state in
-      defer { state.isWatched = true }
-      return !state.isWatched
+      defer { state.isProbingForProcessEnd = true }
+      return !state.isProbingForProcessEnd
     }
     guard isFirst else { return }
-    defer { self.state.withLock { $0.isWatched = false } }
+    defer { self.state.withLock { $0.isProbingForProcessEnd = false } }
     var pause = MemberLimits.initialListenerProbePause
     while !Task.isCancelled, self.state.withLock({ !$0.isOpen && !$0.isClosed }) {
-      switch await self.listening() {
+      switch await self.probeMemberPorts() {
       case .refused: return self.callbacks.processEnded(self.peer.id)
       case .notTried: return
       case .listening, .unknown: break
@@ -164,7 +164,7 @@ final class MemberLink: Sendable {
   }
 
   /// Whether a process listens at one of the member's addresses.
-  private func listening() async -> RemotePortProbeResult {
+  private func probeMemberPorts() async -> RemotePortProbeResult {
     guard !self.peer.addresses.isEmpty else { return .notTried }
     for address in self.peer.addresses {
       let listening = await self.dialer.probeRemotePort(
@@ -177,7 +177,7 @@ final class MemberLink: Sendable {
   /// Starts an attempt, unless the link is closed. From now on, messages are queued for the stream.
   private func resumeQueueingUnlessClosed() -> Bool {
     self.state.withLock { state in
-      state.isResting = false
+      state.isBackingOff = false
       return !state.isClosed
     }
   }
@@ -200,7 +200,7 @@ final class MemberLink: Sendable {
     }
     return self.state.withLock { state in
       defer { state.isOpen = false }
-      state.isResting = true
+      state.isBackingOff = true
       state.connection = nil
       state.wakeSignal = nil
       state.failure = failure

@@ -57,5 +57,5 @@ final class MemberSender: StreamReceiver {
   /// Ignores the answer: it only contains the number of messages received.
   func received(_ message: [UInt8]) {}
 
-  func receivedAll() { self.port.finishReceiver() }
+  func peerFinishedSending() { self.port.finishReceiver() }
 }

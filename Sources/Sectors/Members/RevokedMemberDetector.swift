@@ -31,7 +31,7 @@ package struct RevokedMemberDetector: Sendable {
 extension Raft.Message {
   /// Whether the message asks the receiver to follow or elect its sender. Such messages from a revoked member are
   /// dropped, as if the network had lost them. Its replies still count, because its vote may be needed to remove it.
-  package var asksToBeFollowed: Bool {
+  package var claimsOrSeeksLeadership: Bool {
     switch self.body {
     case .preVoteRequest, .voteRequest, .heartbeat, .append, .timeoutNow, .readReply, .termNotice: true
     case .preVoteReply, .voteReply, .heartbeatReply, .appendReply, .readRequest: false

@@ -10,7 +10,7 @@ final class SnapshotFlowControl: Sendable {
     var isStarted = false
     var progress = SnapshotProgress()
     /// Whether the last request was written, or is about to be.
-    var isWhole = false
+    var hasSentLastRequest = false
     /// The error that prevented reading the sender's store.
     var failure: StoreError?
     /// The sender's task, while it waits.
@@ -42,7 +42,7 @@ final class SnapshotFlowControl: Sendable {
         state.progress.start = cursor
       }
       if response.installed {
-        guard state.isWhole, received == state.progress.sentByteCount else { throw .invalid(field: "installed") }
+        guard state.hasSentLastRequest, received == state.progress.sentByteCount else { throw .invalid(field: "installed") }
         state.progress.isInstalled = true
       }
       state.progress.receivedByteCount = received
@@ -69,12 +69,12 @@ final class SnapshotFlowControl: Sendable {
     }
     self.state.withLock { state in
       state.progress.sentByteCount += UInt64(byteCount)
-      if isLast { state.isWhole = true }
+      if isLast { state.hasSentLastRequest = true }
     }
   }
 
   /// Call this when everything was sent.
-  func end() { self.state.withLock { $0.isWhole = true } }
+  func end() { self.state.withLock { $0.hasSentLastRequest = true } }
 
   func recordReadFailure(_ error: StoreError) { self.state.withLock { $0.failure = error } }
   var readFailure: StoreError? { self.state.withLock { $0.failure } }

@@ -64,7 +64,7 @@ package final class SnapshotImporter: Sendable {
 
   /// The import that may use the directory.
   private struct ImportState {
-    var count: UInt64 = 0
+    var lastImportNumber: UInt64 = 0
     var current: Import?
     var isInstalled = false
     var failure: SnapshotImportError?
@@ -76,14 +76,14 @@ package final class SnapshotImporter: Sendable {
     var lastHeard = ContinuousClock.now
     var receivedByteCount: UInt64 = 0
     /// Whether the import is processing items, not waiting for the sender.
-    var isWorking = true
+    var isProcessingItems = true
     var isFinishing = false
 
     /// Whether another import may replace this one.
-    func givesWay(to header: SnapshotHeader, at now: ContinuousClock.Instant) -> Bool {
+    func yieldsImportSlot(to header: SnapshotHeader, at now: ContinuousClock.Instant) -> Bool {
       if self.isFinishing { return false }
       return header.index > self.header.index || header.sender == self.header.sender
-        || !self.isWorking && self.lastHeard.duration(to: now) > SnapshotLimits.senderTakeoverTimeout
+        || !self.isProcessingItems && self.lastHeard.duration(to: now) > SnapshotLimits.senderTakeoverTimeout
     }
   }
 
@@ -124,10 +124,10 @@ package final class SnapshotImporter: Sendable {
     guard self.configuration.wants(header.index, header.term) else { throw SnapshotError.notNeeded }
     let number = try self.importState.withLock { admission throws(MemberError) in
       guard !admission.isInstalled else { throw .notServing }
-      if let current = admission.current, !current.givesWay(to: header, at: .now) { throw .busy }
-      admission.count += 1
-      admission.current = Import(number: admission.count, header: header)
-      return admission.count
+      if let current = admission.current, !current.yieldsImportSlot(to: header, at: .now) { throw .busy }
+      admission.lastImportNumber += 1
+      admission.current = Import(number: admission.lastImportNumber, header: header)
+      return admission.lastImportNumber
     }
     do {
       let cursor = try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
@@ -218,8 +218,8 @@ package final class SnapshotImporter: Sendable {
   private func withImportDirectory<Value: Sendable>(
     _ number: UInt64, _ body: @escaping @Sendable (inout DirectoryState) throws(SnapshotImportError) -> Value
   ) async throws -> Value {
-    self.setWorking(true, number)
-    defer { self.setWorking(false, number) }
+    self.setProcessingItems(true, number)
+    defer { self.setProcessingItems(false, number) }
     let result = await Self.onThread { () -> Result<Value, any Error> in
       self.directoryState.withLock { work in
         let mayWork = self.importState.withLock { $0.current?.number == number }
@@ -234,10 +234,10 @@ package final class SnapshotImporter: Sendable {
     return try result.get()
   }
 
-  private func setWorking(_ isWorking: Bool, _ number: UInt64) {
+  private func setProcessingItems(_ isProcessingItems: Bool, _ number: UInt64) {
     self.importState.withLock { admission in
       guard admission.current?.number == number else { return }
-      admission.current?.isWorking = isWorking
+      admission.current?.isProcessingItems = isProcessingItems
       admission.current?.lastHeard = .now
     }
   }

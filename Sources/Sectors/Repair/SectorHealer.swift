@@ -45,9 +45,9 @@ package final class SectorHealer: Sendable {
 
   private struct State {
     /// Places that are being healed, and the reads that wait for them.
-    var healing: [DamagePlace: [CheckedContinuation<Bool, Never>]] = [:]
+    var waitersByHealingPlace: [DamagePlace: [CheckedContinuation<Bool, Never>]] = [:]
     /// Places where healing failed, and the time before which reads must not try to heal them again.
-    var paused: [DamagePlace: ContinuousClock.Instant] = [:]
+    var retryTimeByPlace: [DamagePlace: ContinuousClock.Instant] = [:]
     var counts = Counts()
   }
 
@@ -100,13 +100,13 @@ package final class SectorHealer: Sendable {
 
   private func beginHealing(_ place: DamagePlace) -> BeginOutcome {
     self.state.withLock { state in
-      if state.healing[place] != nil { return .alreadyRunning }
-      if let end = state.paused[place] {
+      if state.waitersByHealingPlace[place] != nil { return .alreadyRunning }
+      if let end = state.retryTimeByPlace[place] {
         if end > .now { return .paused }
-        state.paused[place] = nil
+        state.retryTimeByPlace[place] = nil
       }
-      guard state.healing.count < RepairLimits.concurrentHealBatchesMax * RepairLimits.blocksMax else { return .paused }
-      state.healing[place] = []
+      guard state.waitersByHealingPlace.count < RepairLimits.concurrentHealBatchesMax * RepairLimits.blocksMax else { return .paused }
+      state.waitersByHealingPlace[place] = []
       return .started
     }
   }
@@ -114,8 +114,8 @@ package final class SectorHealer: Sendable {
   private func wait(for place: DamagePlace) async -> Bool {
     await withCheckedContinuation { continuation in
       let isOver = self.state.withLock { state in
-        if state.healing[place] == nil { return true }
-        state.healing[place]?.append(continuation)
+        if state.waitersByHealingPlace[place] == nil { return true }
+        state.waitersByHealingPlace[place]?.append(continuation)
         return false
       }
       if isOver { continuation.resume(returning: true) }
@@ -129,10 +129,10 @@ package final class SectorHealer: Sendable {
         let isWhole = results[place]?.isWhole ?? false
         // Pause only places where healing was attempted. The next read may try the others.
         if !isWhole, results[place] != nil {
-          if state.paused.count >= RepairLimits.unhealedPlacesMax { state.paused.removeAll() }
-          state.paused[place] = .now + RepairLimits.healRetryDelay
+          if state.retryTimeByPlace.count >= RepairLimits.unhealedPlacesMax { state.retryTimeByPlace.removeAll() }
+          state.retryTimeByPlace[place] = .now + RepairLimits.healRetryDelay
         }
-        return (state.healing.removeValue(forKey: place) ?? []).map { ($0, isWhole) }
+        return (state.waitersByHealingPlace.removeValue(forKey: place) ?? []).map { ($0, isWhole) }
       }
     }
     for (continuation, isWhole) in waiting { continuation.resume(returning: isWhole) }

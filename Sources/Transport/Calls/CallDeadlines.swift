@@ -50,7 +50,7 @@ final class CallDeadlines {
     for (id, var call) in self.calls {
       if call.limit.hasExpired(now, transferProgress) {
         self.calls[id] = nil
-        call.stream.giveUp(Status(code: .deadlineExceeded, message: "The answer did not come in time."))
+        call.stream.cancelWithStatus(Status(code: .deadlineExceeded, message: "The answer did not come in time."))
       } else {
         self.calls[id]?.limit = call.limit
       }

@@ -51,7 +51,7 @@ extension CallStatus {
   }
 
   /// The error of a call that the process has certainly not begun. A retry is safe.
-  static var notBegun: RPCError {
+  static var notBegunError: RPCError {
     let message = "The connection was closing, so the call was not begun."
     return RPCError(GoogleRPCStatus(.unavailable, message, reason: StatusDetails.notBegunReason))
   }
@@ -59,7 +59,7 @@ extension CallStatus {
   /// The status of a call whose stream has ended without one.
   init(endCode: UInt32) {
     if endCode == NGHTTP2_REFUSED_STREAM.rawValue {
-      self.init(Self.notBegun)
+      self.init(Self.notBegunError)
       return
     }
     let reason = nghttp2_http2_strerror(endCode).map { String(cString: $0) } ?? "\(endCode)"

@@ -18,14 +18,14 @@ final class DirectClientCall: HTTP2Call {
     self.port = StreamPort(stream, on: eventLoop)
     self.initialMetadata = acceptance
     self.end = end
-    // This closure keeps the call alive until the receiver has taken all messages: the stream may end before. `ended`
+    // This closure keeps the call alive until the receiver has taken all messages: the stream may end before. `finishCall`
     // removes it.
     self.port.onDelivery = { self.endOnFailureOrDelivery() }
   }
 
   func streamChanged() {
     if self.stream.hasHead {
-      if let end = CallStatus(self.stream.head) { return self.ended(end) }
+      if let end = CallStatus(self.stream.head) { return self.finishCall(end) }
       self.initialMetadata.settle(.success(self.stream.head.metadata))
     }
     self.port.deliver()
@@ -50,10 +50,10 @@ final class DirectClientCall: HTTP2Call {
   private func endOnFailureOrDelivery() {
     guard let end = self.stream.finalStatus else { return }
     // Deliver the messages that came before a success first.
-    if end.status.code != .ok || self.stream.messages.isEmpty { self.ended(end) }
+    if end.status.code != .ok || self.stream.messages.isEmpty { self.finishCall(end) }
   }
 
-  private func ended(_ end: CallStatus) {
+  private func finishCall(_ end: CallStatus) {
     self.initialMetadata.settle(end.error.map { .failure($0) } ?? .success([:]))
     self.end.settle(.success(end))
     self.port.onDelivery = nil
@@ -124,7 +124,7 @@ extension NodeClientTransport {
           call.port.setReceiver(make(call.port))
           guard stream.sendRequest(self.requestHeaders(method, metadata)) else {
             call.releaseUnsent()
-            throw CallStatus.notBegun
+            throw CallStatus.notBegunError
           }
           call.port.writabilityChanged()
           return BegunCall(

@@ -95,7 +95,7 @@ package final class NodeClientTransport: ClientTransport {
 
 extension HTTP2Connection {
   fileprivate func makeStream(on eventLoop: any EventLoop) throws -> ThreadSafeStream {
-    guard self.takesCalls else { throw CallStatus.notBegun }
+    guard self.canBeginCalls else { throw CallStatus.notBegunError }
     return ThreadSafeStream(HTTP2Stream(self), on: eventLoop)
   }
 }
@@ -113,7 +113,7 @@ private struct RequestPartWriter: ClosableRPCWriterProtocol {
       switch part {
       case .metadata(let metadata):
         guard stream.sendRequest(self.transport.requestHeaders(self.method, metadata)) else {
-          throw CallStatus.notBegun
+          throw CallStatus.notBegunError
         }
       case .message(let message):
         guard stream.canSend else { throw RPCError(code: .cancelled, message: "The process has ended the call.") }

@@ -88,7 +88,7 @@ extension HTTP2Stream {
       end = CallStatus(Status(code: .deadlineExceeded, message: "The deadline of the call has passed."))
     }
     if !self.hasSentHead { end.metadata.add(contentsOf: metadata) }
-    self.sendEnd(.end(end.status, end.metadata, isWhole: !self.hasSentHead))
+    self.sendEnd(.end(end.status, end.metadata, isTrailersOnly: !self.hasSentHead))
     self.owningCall?.statusSent(end.status)
   }
 }

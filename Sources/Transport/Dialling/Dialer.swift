@@ -174,7 +174,7 @@ package struct Dialer: Sendable {
       let handler = try HTTP2Connection(
         isServer: false, limits: self.limits, at: channel.eventLoop.now, ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
-      self.end(channel, at: credential, state: state)
+      self.drainAtCertificateExpiry(channel, at: credential, state: state)
       self.links?.add(channel, kind, peer: credential.path, serves: false)
       return NodeConnection(
         NodeClientTransport(handler, channel, authority: authority, followsLeader: self.callsRequireLeader) {
@@ -194,7 +194,7 @@ package struct Dialer: Sendable {
   }
 
   /// Ends a connection when its server's certificate expires: it takes no new calls, and closes soon after.
-  private func end(_ channel: any Channel, at credential: VerifiedCredential, state: ConnectionState) {
+  private func drainAtCertificateExpiry(_ channel: any Channel, at credential: VerifiedCredential, state: ConnectionState) {
     let delay = TimeAmount(secondsFrom: self.security.now(), until: credential.notAfter)
     let drain = channel.eventLoop.scheduleTask(in: delay) { state.beginDraining() }
     let cut = channel.eventLoop.scheduleTask(in: delay + TimeAmount(self.limits.drainTimeout)) {

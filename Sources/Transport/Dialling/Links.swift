@@ -44,7 +44,7 @@ package final class LinkStatusRegistry: Sendable {
     let peer: TreePath?
     let serves: Bool
     let start: ContinuousClock.Instant
-    let traffic: ConnectionByteCounts
+    let byteCounts: ConnectionByteCounts
   }
 
   private let entries = Mutex<[ObjectIdentifier: Entry]>([:])
@@ -60,8 +60,8 @@ package final class LinkStatusRegistry: Sendable {
         LinkStatus(
           kind: entry.kind, peer: entry.peer, peerMakesCalls: entry.serves,
           remoteSocketAddress: entry.channel.remoteAddress?.text ?? "unknown", age: .now - entry.start,
-          sentByteCount: entry.traffic.sentByteCount.load(ordering: .relaxed),
-          receivedByteCount: entry.traffic.receivedByteCount.load(ordering: .relaxed),
+          sentByteCount: entry.byteCounts.sentByteCount.load(ordering: .relaxed),
+          receivedByteCount: entry.byteCounts.receivedByteCount.load(ordering: .relaxed),
           socketRoundTrip: await Self.kernelMeasuredRoundTrip(entry.channel)))
     }
     return status
@@ -87,7 +87,7 @@ package final class LinkStatusRegistry: Sendable {
     let counter = try? channel.pipeline.syncOperations.handler(type: TrafficCountHandler.self)
     let entry = Entry(
       channel: channel, kind: kind, peer: peer, serves: serves, start: .now,
-      traffic: counter?.count ?? ConnectionByteCounts())
+      byteCounts: counter?.count ?? ConnectionByteCounts())
     self.entries.withLock { $0[ObjectIdentifier(channel)] = entry }
     channel.closeFuture.whenComplete { _ in
       _ = self.entries.withLock { $0.removeValue(forKey: ObjectIdentifier(channel)) }

@@ -182,7 +182,7 @@ package final class ServedConnections: Sendable {
       let verification = PeerVerification(self.security)
       let handler = NIOSSLServerHandler(
         context: try self.security.serverContext(), customVerificationCallback: verification.callback)
-      let limits = self.limits.closing(after: silence)
+      let limits = self.limits.withSilenceTimeout(after: silence)
       let guardian = HandshakeHandler(
         limits: limits, verification: verification, awaitsFirstBytes: false, opened: opened
       ) { credential, context in
@@ -238,7 +238,7 @@ package final class ServedConnections: Sendable {
   /// Admits a channel for its handshake. Closes the oldest unfinished handshake if there is no room.
   private func register(_ channel: any Channel) throws(ConnectionError) {
     var evicted: [any Channel] = []
-    defer { for channel in evicted { Self.cut(channel) } }
+    defer { for channel in evicted { Self.closeWithoutTLSShutdown(channel) } }
     try self.state.withLock { state throws(ConnectionError) in
       guard !state.isClosed else { throw .closed }
       if state.channels.unestablishedCount >= self.limits.maxConcurrentHandshakes,
@@ -256,7 +256,7 @@ package final class ServedConnections: Sendable {
   }
 
   /// Closes a channel at once. Closing through TLS would wait for the peer's close notification.
-  private static func cut(_ channel: any Channel) {
+  private static func closeWithoutTLSShutdown(_ channel: any Channel) {
     channel.eventLoop.execute {
       if let tls = try? channel.pipeline.syncOperations.context(handlerType: NIOSSLServerHandler.self) {
         tls.close(promise: nil)
@@ -321,7 +321,7 @@ package final class ServedConnections: Sendable {
       at: channel.eventLoop.now, serve: serve)
     do { try channel.pipeline.syncOperations.addHandler(handler) } catch { throw .closed }
     self.links?.add(channel, kind, peer: credential?.path, serves: true)
-    if let credential { self.end(channel, at: credential.notAfter) }
+    if let credential { self.scheduleDrainAndClose(channel, at: credential.notAfter) }
     return connection
   }
 
@@ -335,7 +335,7 @@ package final class ServedConnections: Sendable {
 
   /// Ends a connection when the certificate that opened it expires: first the peer is asked to finish, then the channel
   /// is closed.
-  private func end(_ channel: any Channel, at time: Date) {
+  private func scheduleDrainAndClose(_ channel: any Channel, at time: Date) {
     let delay = TimeAmount(secondsFrom: self.security.now(), until: time)
     let drain = channel.eventLoop.scheduleTask(in: delay) {
       channel.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent())

@@ -12,12 +12,12 @@ package enum ReadableErrorText {
   package static func of(_ error: any Error) -> String {
     switch error {
     case let error as IOError: String(cString: strerror(error.errnoCode))
-    case let error as NIOConnectionError: self.connecting(error)
-    case let error as ChannelError: self.channel(error)
+    case let error as NIOConnectionError: self.connectFailureText(error)
+    case let error as ChannelError: self.channelErrorText(error)
     case let error as SocketAddressError.UnknownHost: "the host \(error.host) is not known"
     case is SocketAddressError: "this is not a usable address"
-    case let error as NIOSSLError: self.tls(error)
-    case let error as BoringSSLError: self.handshake("\(error)")
+    case let error as NIOSSLError: self.tlsErrorText(error)
+    case let error as BoringSSLError: self.handshakeFailureText("\(error)")
     case is NIOSSLCloseTimedOutError: "the connection is closed"
     case is CancellationError: "it was cancelled"
     case let error as RuntimeError: error.cause.map(self.of) ?? error.message
@@ -38,7 +38,7 @@ package enum ReadableErrorText {
   private static let alertMarker = "ALERT_"
 
   /// Lists each reason once: a host name may have many addresses.
-  private static func connecting(_ error: NIOConnectionError) -> String {
+  private static func connectFailureText(_ error: NIOConnectionError) -> String {
     var reasons: [String] = []
     for failure in error.connectionErrors.map({ self.of($0.error) }) where !reasons.contains(failure) {
       reasons.append(failure)
@@ -47,7 +47,7 @@ package enum ReadableErrorText {
     return (error.dnsAError ?? error.dnsAAAAError).map(self.of) ?? "the host \(error.host) is not known"
   }
 
-  private static func channel(_ error: ChannelError) -> String {
+  private static func channelErrorText(_ error: ChannelError) -> String {
     switch error {
     case .connectTimeout: "no answer in time"
     case .writeHostUnreachable: "there is no route to the host"
@@ -57,9 +57,9 @@ package enum ReadableErrorText {
     }
   }
 
-  private static func tls(_ error: NIOSSLError) -> String {
+  private static func tlsErrorText(_ error: NIOSSLError) -> String {
     switch error {
-    case .handshakeFailed(let error): self.handshake("\(error)")
+    case .handshakeFailed(let error): self.handshakeFailureText("\(error)")
     case .uncleanShutdown, .shutdownFailed, .writeDuringTLSShutdown, .readInInvalidTLSState: "the other side hung up"
     case .failedToLoadCertificate: "the certificate cannot be read"
     case .failedToLoadPrivateKey: "the private key cannot be read"
@@ -69,7 +69,7 @@ package enum ReadableErrorText {
 
   /// - Parameter text: BoringSSL's message, which contains its reason in capitals:
   ///   `error:10000412:SSL routines:OPENSSL_internal:SSLV3_ALERT_BAD_CERTIFICATE at ...`.
-  private static func handshake(_ text: String) -> String {
+  private static func handshakeFailureText(_ text: String) -> String {
     let reason = text.firstRange(of: "OPENSSL_internal:").map { text[$0.upperBound...].prefix { $0 != " " } } ?? ""
     // Keep the name of the reason: people can look it up in the library's documentation, and programs match it.
     let name = reason.isEmpty ? "" : " (\(reason))"

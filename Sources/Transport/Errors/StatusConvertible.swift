@@ -37,9 +37,9 @@ extension GoogleRPCStatus {
     _ metadata: [String: String] = [:],
     retryAfter delay: Duration? = nil
   ) {
-    let metadata = StatusSizeLimit.fitting(metadata)
+    let metadata = StatusSizeLimit.truncatedToLimit(metadata)
     var details: [ErrorDetails] = [.errorInfo(reason: reason, domain: Self.errorDomain, metadata: metadata)]
     if let delay { details.append(.retryInfo(delay: delay)) }
-    self.init(code: code, message: StatusSizeLimit.fitting(message), details: details)
+    self.init(code: code, message: StatusSizeLimit.truncatedToLimit(message), details: details)
   }
 }

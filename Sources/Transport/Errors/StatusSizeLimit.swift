@@ -18,7 +18,7 @@ enum StatusSizeLimit {
 
   /// Shortens the metadata. Lists lose their last items, but keep the first. Only if that is not enough, the longest
   /// values are removed.
-  static func fitting(_ metadata: [String: String]) -> [String: String] {
+  static func truncatedToLimit(_ metadata: [String: String]) -> [String: String] {
     var metadata = metadata
     for list in Self.shortenableEntries {
       let excess = Self.byteCount(metadata) - Self.metadataByteCountTarget
@@ -38,7 +38,7 @@ enum StatusSizeLimit {
     metadata.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
   }
 
-  static func fitting(_ message: String) -> String {
+  static func truncatedToLimit(_ message: String) -> String {
     guard message.utf8.count > Self.messageByteCountMax else { return message }
     // Cut between two characters, which may have several bytes.
     var end = message.startIndex

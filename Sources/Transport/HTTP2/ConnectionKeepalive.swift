@@ -16,7 +16,7 @@ struct ConnectionKeepalive {
   private let interval: TimeAmount
   private let timeout: TimeAmount
   private let idleTimeout: TimeAmount
-  private var lastHeard: NIODeadline
+  private var lastReceiveTime: NIODeadline
   private var unansweredPingTime: NIODeadline?
   /// The time since which there have been no streams; nil while there are streams.
   private var idleSince: NIODeadline?
@@ -25,12 +25,12 @@ struct ConnectionKeepalive {
     self.interval = TimeAmount(limits.keepaliveInterval)
     self.timeout = TimeAmount(limits.pingAnswerTimeout)
     self.idleTimeout = TimeAmount(isServer ? limits.serverIdleTimeout : limits.clientIdleTimeout)
-    self.lastHeard = now
+    self.lastReceiveTime = now
     self.idleSince = now
   }
 
   mutating func recordActivity(at now: NIODeadline) {
-    self.lastHeard = now
+    self.lastReceiveTime = now
     self.unansweredPingTime = nil
   }
 
@@ -40,7 +40,7 @@ struct ConnectionKeepalive {
 
   mutating func nextStep(at now: NIODeadline) -> Step {
     if let idleSince, idleSince + self.idleTimeout <= now { return .end }
-    let due = self.unansweredPingTime.map { $0 + self.timeout } ?? self.lastHeard + self.interval
+    let due = self.unansweredPingTime.map { $0 + self.timeout } ?? self.lastReceiveTime + self.interval
     guard due <= now else { return .wait(until: min(due, self.idleSince.map { $0 + self.idleTimeout } ?? due)) }
     // With a timeout of zero, send no ping: an interval without received data is enough to close the connection.
     guard self.unansweredPingTime == nil, self.timeout > .zero else { return .close }

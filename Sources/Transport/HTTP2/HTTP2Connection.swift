@@ -84,7 +84,7 @@ final class HTTP2Connection: ChannelInboundHandler {
   }
 
   /// Whether a client may begin calls.
-  var takesCalls: Bool { self.context != nil && !self.hasReportedEnding }
+  var canBeginCalls: Bool { self.context != nil && !self.hasReportedEnding }
 
   // MARK: The channel
 
@@ -94,10 +94,10 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.checkKeepalive()
   }
 
-  func handlerRemoved(context: ChannelHandlerContext) { self.closed() }
+  func handlerRemoved(context: ChannelHandlerContext) { self.cleanUpAfterClose() }
 
   func channelInactive(context: ChannelHandlerContext) {
-    self.closed()
+    self.cleanUpAfterClose()
     context.fireChannelInactive()
   }
 
@@ -128,7 +128,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     context.fireUserInboundEventTriggered(event)
   }
 
-  private func closed() {
+  private func cleanUpAfterClose() {
     guard self.context != nil else { return }
     self.context = nil
     self.keepaliveTimer?.cancel()
@@ -264,7 +264,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     }
     self.isFlushing = false
     self.processStreamChanges()
-    self.closeIfOver()
+    self.closeIfSessionEnded()
   }
 
   private func write(_ context: ChannelHandlerContext) {
@@ -286,7 +286,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.isEnding = true
     self.reportEnding()
     if self.isServer {
-      self.session.announceEnd()
+      self.session.sendShutdownNotice()
       // The answer shows that the client knows of the end.
       self.session.ping()
       context.eventLoop.assumeIsolated().scheduleTask(in: Self.shutdownNoticeTimeout) { self.refuseStreams() }
@@ -308,7 +308,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.onEnding()
   }
 
-  private func closeIfOver() {
+  private func closeIfSessionEnded() {
     guard let context else { return }
     // A client that does not know of the end yet may have begun a call.
     if self.isServer, self.isEnding, !self.hasSentFinalGoAway { return }

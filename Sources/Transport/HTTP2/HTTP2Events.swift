@@ -166,14 +166,14 @@ final class HTTP2Events {
   }
 
   fileprivate func frameSent(_ header: nghttp2_frame_hd, _ session: OpaquePointer?) {
-    if self.isServer { return self.endRequest(ofAnswer: header, session) }
+    if self.isServer { return self.stopUnfinishedRequest(ofAnswer: header, session) }
     if header.type == UInt8(NGHTTP2_HEADERS.rawValue) {
       self.stream(header.stream_id)?.hasTransmittedRequestHeaders = true
     }
   }
 
   /// Tells the peer to stop sending when an answer ends before its request.
-  private func endRequest(ofAnswer header: nghttp2_frame_hd, _ session: OpaquePointer?) {
+  private func stopUnfinishedRequest(ofAnswer header: nghttp2_frame_hd, _ session: OpaquePointer?) {
     guard header.flags & UInt8(NGHTTP2_FLAG_END_STREAM.rawValue) != 0,
       header.type == UInt8(NGHTTP2_HEADERS.rawValue),
       nghttp2_session_get_stream_remote_close(session, header.stream_id) == 0

@@ -133,7 +133,7 @@ final class HTTP2Session {
   func ping() { nghttp2_submit_ping(self.session, Self.noFlags, nil) }
 
   /// Asks the client to begin no more streams. Streams that it begins before it knows are served.
-  func announceEnd() { nghttp2_submit_shutdown_notice(self.session) }
+  func sendShutdownNotice() { nghttp2_submit_shutdown_notice(self.session) }
 
   /// Refuses new streams.
   func refuseStreams() {

@@ -124,7 +124,7 @@ final class HTTP2Stream {
 
   /// Begins the call. Returns false when the connection takes no more calls.
   func sendRequest(_ fields: OutgoingHeaders) -> Bool {
-    guard self.isOpen, !self.hasSentHead, self.connection.takesCalls,
+    guard self.isOpen, !self.hasSentHead, self.connection.canBeginCalls,
       let id = self.connection.session.submitRequest(self, fields)
     else {
       return false
@@ -181,7 +181,7 @@ final class HTTP2Stream {
   }
 
   /// Ends a call that this side has made. Tasks that wait for the call get this status.
-  func giveUp(_ status: Status) {
+  func cancelWithStatus(_ status: Status) {
     guard self.isOpen, self.localEndStatus == nil else { return }
     self.localEndStatus = status
     self.reset(.cancelled)

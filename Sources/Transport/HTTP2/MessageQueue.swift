@@ -22,14 +22,14 @@ struct MessageQueue<Message> {
     swap(&message, &self.messages[self.head])
     self.head += 1
     if self.head == self.messages.count {
-      self.messages.removeAll(keepingCapacity: self.head <= Self.keptCapacity)
+      self.messages.removeAll(keepingCapacity: self.head <= Self.retainedCapacityMax)
       self.head = 0
-    } else if self.head >= Self.keptCapacity, self.head * 2 >= self.messages.count {
+    } else if self.head >= Self.retainedCapacityMax, self.head * 2 >= self.messages.count {
       self.messages.removeFirst(self.head)
       self.head = 0
     }
     return message
   }
 
-  private static var keptCapacity: Int { 64 }
+  private static var retainedCapacityMax: Int { 64 }
 }

@@ -11,17 +11,17 @@ struct OutgoingHeaders {
   ])
   nonisolated(unsafe) static let success = OutgoingHeaders(constant: [("grpc-status", "0")])
 
-  private let constants: UnsafeMutableBufferPointer<nghttp2_nv>?
+  private let constantFields: UnsafeMutableBufferPointer<nghttp2_nv>?
   private var namesAndValues: [UInt8] = []
   private var lengths: [(name: Int, value: Int)] = []
 
-  init() { self.constants = nil }
+  init() { self.constantFields = nil }
 
   private init(constant fields: [(StaticString, StaticString)]) {
-    let constants = UnsafeMutableBufferPointer<nghttp2_nv>.allocate(capacity: fields.count)
+    let constantFields = UnsafeMutableBufferPointer<nghttp2_nv>.allocate(capacity: fields.count)
     let flags = UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue | NGHTTP2_NV_FLAG_NO_COPY_VALUE.rawValue)
     for (index, field) in fields.enumerated() {
-      constants.initializeElement(
+      constantFields.initializeElement(
         at: index,
         to: nghttp2_nv(
           // nghttp2 does not write to the names and values.
@@ -29,7 +29,7 @@ struct OutgoingHeaders {
           value: UnsafeMutablePointer(mutating: field.1.utf8Start), namelen: field.0.utf8CodeUnitCount,
           valuelen: field.1.utf8CodeUnitCount, flags: flags))
     }
-    self.constants = constants
+    self.constantFields = constantFields
   }
 
   mutating func add(_ name: String, _ value: String) {
@@ -44,7 +44,7 @@ struct OutgoingHeaders {
 
   /// Calls `body` with the fields in nghttp2's format. nghttp2 copies all fields except constants.
   func withFields<Result>(_ body: (UnsafePointer<nghttp2_nv>?, Int) -> Result) -> Result {
-    if let constants { return body(UnsafePointer(constants.baseAddress), constants.count) }
+    if let constantFields { return body(UnsafePointer(constantFields.baseAddress), constantFields.count) }
     return self.namesAndValues.withUnsafeBufferPointer { bytes in
       withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: self.lengths.count) { fields in
         var position = UnsafeMutablePointer(mutating: bytes.baseAddress)
@@ -87,11 +87,11 @@ extension OutgoingHeaders {
 
   /// The trailers of an answer.
   ///
-  /// - Parameter isWhole: whether nothing was sent before them.
-  static func end(_ status: Status, _ metadata: Metadata, isWhole: Bool) -> OutgoingHeaders {
-    if !isWhole, status.code == .ok, status.message.isEmpty, metadata.isEmpty { return self.success }
+  /// - Parameter isTrailersOnly: whether nothing was sent before them.
+  static func end(_ status: Status, _ metadata: Metadata, isTrailersOnly: Bool) -> OutgoingHeaders {
+    if !isTrailersOnly, status.code == .ok, status.message.isEmpty, metadata.isEmpty { return self.success }
     var fields = OutgoingHeaders()
-    if isWhole {
+    if isTrailersOnly {
       fields.add(":status", "200")
       fields.add("content-type", "application/grpc")
     }

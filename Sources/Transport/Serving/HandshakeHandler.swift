@@ -78,7 +78,7 @@ final class HandshakeHandler<Output: Sendable>: ChannelInboundHandler {
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     let bytes = self.unwrapInboundIn(data)
     if case .provisional = self.phase, let output = self.handshakeResult {
-      if self.awaitsServerBytes, RefusalNotice.isBeginning(of: bytes.readableBytesView) {
+      if self.awaitsServerBytes, RefusalNotice.isAtStart(of: bytes.readableBytesView) {
         return self.fail(.tooManyConnections, context)
       }
       self.reportOpen(output)

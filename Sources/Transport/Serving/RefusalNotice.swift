@@ -9,20 +9,20 @@ internal import NIOCore
 /// understand the reason.
 enum RefusalNotice {
   private static let headerByteCount = 9
-  private static let goAway: UInt8 = 7
+  private static let goAwayFrameType: UInt8 = 7
   /// The HTTP/2 error code ENHANCE_YOUR_CALM.
-  private static let code: UInt8 = 11
+  private static let enhanceYourCalmCode: UInt8 = 11
 
   static let bytes: [UInt8] = {
     let text = Array("too many connections".utf8)
     // Length of the payload, type, flags and stream; then the last stream, and the code.
-    let header = [0, 0, UInt8(8 + text.count), Self.goAway, 0, 0, 0, 0, 0]
-    return header + [0, 0, 0, 0, 0, 0, 0, Self.code] + text
+    let header = [0, 0, UInt8(8 + text.count), Self.goAwayFrameType, 0, 0, 0, 0, 0]
+    return header + [0, 0, 0, 0, 0, 0, 0, Self.enhanceYourCalmCode] + text
   }()
 
   /// Returns whether the first bytes of a server are this notice.
-  static func isBeginning(of bytes: ByteBufferView) -> Bool {
+  static func isAtStart(of bytes: ByteBufferView) -> Bool {
     let head = Array(bytes.prefix(Self.headerByteCount + 8))
-    return head.count == Self.headerByteCount + 8 && head[3] == Self.goAway && head[13...] == [0, 0, 0, Self.code]
+    return head.count == Self.headerByteCount + 8 && head[3] == Self.goAwayFrameType && head[13...] == [0, 0, 0, Self.enhanceYourCalmCode]
   }
 }

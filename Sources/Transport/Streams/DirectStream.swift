@@ -71,12 +71,12 @@ private final class SingleMessageReceiver: StreamReceiver {
     self.port.finishReceiver()
   }
 
-  func receivedAll() {
+  func peerFinishedSending() {
     self.message.settle(.success(nil))
     self.port.finishReceiver()
   }
 
   func becameWritable() {}
 
-  func serverStopping() { self.port.finishReceiver(throwing: ServerStopping()) }
+  func serverBeganShutdown() { self.port.finishReceiver(throwing: ServerStopping()) }
 }

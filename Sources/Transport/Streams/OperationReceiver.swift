@@ -29,12 +29,12 @@ extension OperationReceiver {
     self.startWaitingOperations()
   }
 
-  package func receivedAll() {
+  package func peerFinishedSending() {
     self.inProgress.end(nil)
     self.startWaitingOperations()
   }
 
-  package func serverStopping() {
+  package func serverBeganShutdown() {
     self.inProgress.stop()
     self.startWaitingOperations()
   }

@@ -6,7 +6,7 @@ public import Synchronization
 /// all operations that are waiting when the stream takes the next batch. The other end is a ``SessionStream``.
 ///
 /// It numbers the operations, limits those in flight, assigns answers to their callers, and enforces deadlines. A
-/// ``StreamReceiver`` sends the operations and passes on the answers, by ``setReceiver(_:)``, ``nextStep(_:)`` and
+/// ``StreamReceiver`` sends the operations and passes on the answers, by ``setWakeSignal(_:)``, ``nextStep(_:)`` and
 /// ``completeIfInFlight(_:_:)``. When the stream breaks, all operations in flight fail, and their callers decide
 /// whether to retry.
 ///
@@ -14,14 +14,14 @@ public import Synchronization
 @usableFromInline
 package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sendable {
   /// Makes the error of an operation that fails because the whole stream has ended.
-  @usableFromInline package typealias Failure = @Sendable (_ wasSent: Bool) -> any Error
+  @usableFromInline package typealias MakeStreamEndError = @Sendable (_ wasSent: Bool) -> any Error
   @usableFromInline package typealias Waiter = CheckedContinuation<Outcome, any Error>
 
   @usableFromInline struct State: Sendable {
     @usableFromInline var pendingOperations = PendingOperations<Operation, Waiter>()
     /// Makes the error for operations that the end of the stream leaves unanswered, and for later ones. The error
     /// depends on whether the operation was sent.
-    @usableFromInline var failure: Failure
+    @usableFromInline var failure: MakeStreamEndError
     /// Wakes the ``StreamReceiver`` that sends the operations, when there are some. Nil while there is no receiver.
     @usableFromInline var wakeSignal: WakeSignal?
   }
@@ -30,7 +30,7 @@ package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sen
 
   /// - Parameter failure: makes the error for operations that fail because the stream has ended, if ``end(_:)`` sets no
   ///   other.
-  package init(_ failure: @escaping Failure) { self.state = Mutex(State(failure: failure)) }
+  package init(_ failure: @escaping MakeStreamEndError) { self.state = Mutex(State(failure: failure)) }
 
   /// Whether new operations are refused.
   package var refusesOperations: Bool { self.state.withLock { $0.pendingOperations.refusesOperations } }
@@ -86,7 +86,7 @@ package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sen
   package func finish() { self.change { $0.pendingOperations.finish() } }
 
   /// Refuses new operations, and fails the present ones. Only the first reason counts.
-  package func end(_ failure: @escaping Failure) {
+  package func end(_ failure: @escaping MakeStreamEndError) {
     let waiters = self.change { state in
       if !state.pendingOperations.isClosed { state.failure = failure }
       return state.pendingOperations.close()
@@ -102,11 +102,11 @@ package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sen
   /// operations fail.
   ///
   /// - Parameters:
-  ///   - lateAnswer: makes the error of an operation that has timed out.
+  ///   - makeTimeoutError: makes the error of an operation that has timed out.
   ///   - transferProgress: returns the progress of the stream's connection. Time in which it transfers data does not
   ///     count.
   package func run(
-    lateAnswer: @escaping @Sendable () -> any Error,
+    makeTimeoutError: @escaping @Sendable () -> any Error,
     transferProgress: @escaping @Sendable () -> ConnectionProgress = { ConnectionProgress() },
     _ body: () async -> Void
   ) async {
@@ -115,7 +115,7 @@ package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sen
         while (try? await self.waitUntilDeadlineCheck()) != nil {
           let present = transferProgress()
           let late = self.change { $0.pendingOperations.removeTimedOutWaiters(.now, present) }
-          for waiter in late { waiter.resume(throwing: lateAnswer()) }
+          for waiter in late { waiter.resume(throwing: makeTimeoutError()) }
         }
       }
       await body()
@@ -132,7 +132,7 @@ package final class OperationStream<Operation: Sendable, Outcome: Sendable>: Sen
 
   /// Lets the ``StreamReceiver`` with this signal send the operations, instead of the former one. Signals when there
   /// are some. Nil for no receiver.
-  package func setReceiver(_ wakeSignal: WakeSignal?) { self.change { $0.wakeSignal = wakeSignal } }
+  package func setWakeSignal(_ wakeSignal: WakeSignal?) { self.change { $0.wakeSignal = wakeSignal } }
 
   /// Returns the next step of the ``StreamReceiver`` with this signal: `wait` if another receiver has replaced it.
   @inlinable

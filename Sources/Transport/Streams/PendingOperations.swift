@@ -39,15 +39,15 @@ package struct PendingOperations<Operation: Sendable, Waiter: Sendable>: Sendabl
   }
 
   @usableFromInline struct Entry: Sendable {
-    @usableFromInline let streamed: SizedOperation<Operation>
+    @usableFromInline let sizedOperation: SizedOperation<Operation>
     @usableFromInline let deadline: Instant?
     /// Nil when the caller no longer waits.
     @usableFromInline var waiter: Waiter?
     /// The remaining time of the operation; nil until the deadline was first checked.
     @usableFromInline var timeout: StallTimeout?
 
-    @inlinable init(_ streamed: SizedOperation<Operation>, deadline: Instant?, waiter: Waiter) {
-      self.streamed = streamed
+    @inlinable init(_ sizedOperation: SizedOperation<Operation>, deadline: Instant?, waiter: Waiter) {
+      self.sizedOperation = sizedOperation
       self.deadline = deadline
       self.waiter = waiter
     }
@@ -89,10 +89,10 @@ package struct PendingOperations<Operation: Sendable, Waiter: Sendable>: Sendabl
   /// Adds an operation; returns false when new operations are refused.
   @inlinable
   package mutating func add(
-    _ streamed: SizedOperation<Operation>, id: UInt64, deadline: Instant?, waiter: Waiter
+    _ sizedOperation: SizedOperation<Operation>, id: UInt64, deadline: Instant?, waiter: Waiter
   ) -> Bool {
     guard !self.refusesOperations else { return false }
-    self.entries[id] = Entry(streamed, deadline: deadline, waiter: waiter)
+    self.entries[id] = Entry(sizedOperation, deadline: deadline, waiter: waiter)
     self.queue.append(id)
     return true
   }
@@ -164,7 +164,7 @@ package struct PendingOperations<Operation: Sendable, Waiter: Sendable>: Sendabl
   func hasRoom(for entry: Entry) -> Bool {
     if self.inFlight.isEmpty { return true }
     return self.inFlight.count < self.operationCountMax
-      && self.bytesInFlight + entry.streamed.inFlightByteCount <= self.inFlightByteCountMax
+      && self.bytesInFlight + entry.sizedOperation.inFlightByteCount <= self.inFlightByteCountMax
   }
 
   /// Returns the next step. Operations to send count as in flight from now on.
@@ -187,13 +187,13 @@ package struct PendingOperations<Operation: Sendable, Waiter: Sendable>: Sendabl
       }
       guard self.hasRoom(for: entry) else { break }
       // A larger operation is sent alone.
-      let byteCount = entry.streamed.messageByteCount
+      let byteCount = entry.sizedOperation.messageByteCount
       guard batch.isEmpty || messageByteCount + byteCount <= self.messageByteCountTarget else { break }
       self.head += 1
       self.inFlight.insert(id)
-      self.bytesInFlight += entry.streamed.inFlightByteCount
+      self.bytesInFlight += entry.sizedOperation.inFlightByteCount
       messageByteCount += byteCount
-      batch.append((id, entry.streamed.operation))
+      batch.append((id, entry.sizedOperation.operation))
     }
     if self.head > 1024 || self.head == self.queue.count {
       self.queue.removeFirst(self.head)
@@ -208,7 +208,7 @@ package struct PendingOperations<Operation: Sendable, Waiter: Sendable>: Sendabl
     guard self.inFlight.remove(id) != nil, let entry = self.entries.removeValue(forKey: id) else {
       return (false, nil)
     }
-    self.bytesInFlight -= entry.streamed.inFlightByteCount
+    self.bytesInFlight -= entry.sizedOperation.inFlightByteCount
     return (true, entry.waiter)
   }
 }

@@ -27,7 +27,7 @@ package final class RelayScheduler: Sendable {
   private struct State {
     var accounts: [String: Account] = [:]
     /// Principals with waiting tunnels, in the order of their turns.
-    var turns: [String] = []
+    var waitingPrincipals: [String] = []
     var isScheduled = false
   }
 
@@ -68,7 +68,7 @@ package final class RelayScheduler: Sendable {
       guard var account = state.accounts[principal] else { return }
       account.tunnelCount -= 1
       state.accounts[principal] = account.tunnelCount > 0 ? account : nil
-      if account.tunnelCount == 0 { state.turns.removeAll { $0 == principal } }
+      if account.tunnelCount == 0 { state.waitingPrincipals.removeAll { $0 == principal } }
     }
   }
 
@@ -80,7 +80,7 @@ package final class RelayScheduler: Sendable {
     let begins = self.state.withLock { state in
       guard var account = state.accounts[principal] else { return false }
       account.waiting.append(body)
-      if account.waiting.count == 1 { state.turns.append(principal) }
+      if account.waiting.count == 1 { state.waitingPrincipals.append(principal) }
       state.accounts[principal] = account
       defer { state.isScheduled = true }
       return !state.isScheduled
@@ -93,7 +93,7 @@ package final class RelayScheduler: Sendable {
     let (ready, isOver) = self.state.withLock { state -> ([@Sendable () -> Void], Bool) in
       var ready: [@Sendable () -> Void] = []
       var rest: [String] = []
-      for principal in state.turns {
+      for principal in state.waitingPrincipals {
         guard var account = state.accounts[principal], !account.waiting.isEmpty else { continue }
         if account.credit <= 0 { account.credit += Self.principalQuantum }
         if account.credit > 0 {
@@ -105,7 +105,7 @@ package final class RelayScheduler: Sendable {
         }
         state.accounts[principal] = account
       }
-      state.turns = rest
+      state.waitingPrincipals = rest
       state.isScheduled = !rest.isEmpty
       return (ready, rest.isEmpty)
     }

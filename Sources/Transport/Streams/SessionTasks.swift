@@ -6,7 +6,7 @@ private import Synchronization
 /// a task group. ``finish()`` waits for all of them.
 final class SessionTasks: Sendable {
   private struct State {
-    var last: UInt64 = 0
+    var lastTaskID: UInt64 = 0
     var tasks: [UInt64: Task<Void, Never>] = [:]
     var isCancelled = false
     /// Whether ``finish()`` has been called.
@@ -24,8 +24,8 @@ final class SessionTasks: Sendable {
   func begin(_ body: @escaping @Sendable () async -> Void) {
     let id = self.state.withLock { state -> UInt64? in
       guard !state.isEnding else { return nil }
-      state.last += 1
-      return state.last
+      state.lastTaskID += 1
+      return state.lastTaskID
     }
     guard let id else { return }
     let task = Task(executorPreference: self.executor) {

@@ -73,7 +73,7 @@ private final class SpliceHandler: ChannelDuplexHandler {
 
   private var context: ChannelHandlerContext?
   /// Nil before the two ends are joined, and once either is closing.
-  private var pairing: ForwardingTarget?
+  private var forwardingTarget: ForwardingTarget?
   /// Bytes read before the ends were joined: at most those that came with the preamble.
   private var earlyBytes: [ByteBuffer] = []
   private var isReading = false
@@ -93,7 +93,7 @@ private final class SpliceHandler: ChannelDuplexHandler {
     try? context.channel.syncOptions?.setOption(
       .writeBufferWaterMark, value: .init(low: Self.lowWaterMark, high: Self.highWaterMark))
     try? context.channel.syncOptions?.setOption(.recvAllocator, value: Self.allocator)
-    self.pairing = ForwardingTarget(other: other, splice: splice, tunnelAccess: pace)
+    self.forwardingTarget = ForwardingTarget(other: other, splice: splice, tunnelAccess: pace)
     for bytes in self.earlyBytes {
       splice.countForwarded(bytes.readableBytes)
       other.channel.writeAndFlush(bytes, promise: nil)
@@ -110,14 +110,14 @@ private final class SpliceHandler: ChannelDuplexHandler {
 
   /// Reads once, if the other end is writable and no read is pending.
   func readIfPossible() {
-    guard let context, let pairing, !self.isReading, !self.isWaitingForTurn, pairing.other.channel.isWritable else {
+    guard let context, let forwardingTarget, !self.isReading, !self.isWaitingForTurn, forwardingTarget.other.channel.isWritable else {
       return
     }
-    guard let pace = pairing.tunnelAccess else { return self.read(context) }
+    guard let pace = forwardingTarget.tunnelAccess else { return self.read(context) }
     self.isWaitingForTurn = true
     pace.waitForTurn(on: context.eventLoop) {
       self.isWaitingForTurn = false
-      if let context = self.context, self.pairing != nil { self.read(context) }
+      if let context = self.context, self.forwardingTarget != nil { self.read(context) }
     }
   }
 
@@ -128,27 +128,27 @@ private final class SpliceHandler: ChannelDuplexHandler {
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     let bytes = self.unwrapInboundIn(data)
-    guard let pairing else { return self.earlyBytes.append(bytes) }
-    pairing.splice.countForwarded(bytes.readableBytes)
-    pairing.tunnelAccess?.spend(bytes.readableBytes)
-    pairing.other.channel.write(bytes, promise: nil)
+    guard let forwardingTarget else { return self.earlyBytes.append(bytes) }
+    forwardingTarget.splice.countForwarded(bytes.readableBytes)
+    forwardingTarget.tunnelAccess?.spend(bytes.readableBytes)
+    forwardingTarget.other.channel.write(bytes, promise: nil)
   }
 
   func channelReadComplete(context: ChannelHandlerContext) {
-    self.pairing?.other.channel.flush()
+    self.forwardingTarget?.other.channel.flush()
     self.isReading = false
     self.readIfPossible()
   }
 
   func channelWritabilityChanged(context: ChannelHandlerContext) {
-    if context.channel.isWritable { self.pairing?.other.perform { $0.readIfPossible() } }
+    if context.channel.isWritable { self.forwardingTarget?.other.perform { $0.readIfPossible() } }
     context.fireChannelWritabilityChanged()
   }
 
   func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
     if case .inputClosed? = event as? ChannelEvent {
       self.hasInputEnded = true
-      if let pairing { self.endOutput(of: pairing.other.channel) }
+      if let forwardingTarget { self.endOutput(of: forwardingTarget.other.channel) }
     }
     context.fireUserInboundEventTriggered(event)
   }
@@ -171,8 +171,8 @@ private final class SpliceHandler: ChannelDuplexHandler {
   ///
   /// - Parameter lastByteCount: the number of forwarded bytes at the last check; nil for the first check.
   private func closeWhenStalled(after lastByteCount: UInt64?) {
-    guard let context, let pairing else { return }
-    let count = pairing.splice.byteCount
+    guard let context, let forwardingTarget else { return }
+    let count = forwardingTarget.splice.byteCount
     guard count != lastByteCount else { return context.close(promise: nil) }
     let check = context.eventLoop.assumeIsolated().scheduleTask(in: Self.halfClosedTimeout) {
       self.closeWhenStalled(after: count)
@@ -186,15 +186,15 @@ private final class SpliceHandler: ChannelDuplexHandler {
   private func closeOtherEnd() {
     self.context = nil
     self.earlyBytes = []
-    guard let pairing else { return }
-    self.pairing = nil
-    pairing.splice.end()
-    pairing.other.perform { $0.closeAfterPendingWrites() }
+    guard let forwardingTarget else { return }
+    self.forwardingTarget = nil
+    forwardingTarget.splice.end()
+    forwardingTarget.other.perform { $0.closeAfterPendingWrites() }
   }
 
   private func closeAfterPendingWrites() {
     guard let context else { return }
-    self.pairing = nil
+    self.forwardingTarget = nil
     let channel = context.channel
     channel.writeAndFlush(ByteBuffer()).whenComplete { _ in channel.close(promise: nil) }
     Self.closeIfStalled(channel, waiting: .max)

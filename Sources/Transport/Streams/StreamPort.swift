@@ -8,17 +8,17 @@ package protocol StreamReceiver: AnyObject {
   /// Handles the next message, still serialised.
   func received(_ message: [UInt8])
   /// The other side has ended its messages.
-  func receivedAll()
+  func peerFinishedSending()
   /// The port accepts messages, for the first time or again.
   func becameWritable()
   /// The server is shutting down: begin nothing new.
-  func serverStopping()
+  func serverBeganShutdown()
   /// The process has accepted the call. Called only on clients.
   func callAccepted()
 }
 
 extension StreamReceiver {
-  package func serverStopping() {}
+  package func serverBeganShutdown() {}
   package func callAccepted() {}
 }
 
@@ -115,7 +115,7 @@ package final class StreamPort {
     let receiver = receiver()
     self.receiver = receiver
     if self.isWritable { receiver.becameWritable() }
-    if self.isServerStopping { receiver.serverStopping() }
+    if self.isServerStopping { receiver.serverBeganShutdown() }
     self.deliver()
   }
 
@@ -142,7 +142,7 @@ package final class StreamPort {
 
   func reportServerStopping() {
     self.isServerStopping = true
-    self.receiver?.serverStopping()
+    self.receiver?.serverBeganShutdown()
   }
 
   // MARK: For the owner of the stream
@@ -169,7 +169,7 @@ package final class StreamPort {
       guard let message = self.pipe.popMessage() else {
         if self.pipe.hasReceivedAll, !self.hasReportedInputEnd {
           self.hasReportedInputEnd = true
-          receiver.receivedAll()
+          receiver.peerFinishedSending()
         }
         return
       }

@@ -57,7 +57,7 @@ package struct InvitationCode: Hashable, Sendable {
   private static let alphabet = Array("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
 
   /// The value of each character that people may type, including look-alikes.
-  private static let values: [Character: UInt8] = {
+  private static let valuesByCharacter: [Character: UInt8] = {
     var values = Dictionary(uniqueKeysWithValues: zip(Self.alphabet, UInt8(0)...))
     for (typed, meant) in ["O": "0", "I": "1", "L": "1", "U": "V"] as [Character: Character] {
       values[typed] = values[meant]
@@ -69,7 +69,7 @@ package struct InvitationCode: Hashable, Sendable {
   package init(parsing text: String) throws(Fault) {
     var symbols: [UInt8] = []
     for character in text.uppercased() where !character.isWhitespace && !Self.separators.contains(character) {
-      guard let value = Self.values[character] else { throw .character(character) }
+      guard let value = Self.valuesByCharacter[character] else { throw .character(character) }
       symbols.append(value)
       guard symbols.count <= 4 * Self.characterCount else { break }
     }

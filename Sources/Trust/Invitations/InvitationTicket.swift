@@ -12,7 +12,7 @@ package struct InvitationTicket: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// The default port of processes, which tickets leave out.
-  package static let usualPort: UInt16 = 7777
+  package static let defaultPort: UInt16 = 7777
 
   package let code: InvitationCode
   package let address: NetworkAddress
@@ -29,7 +29,7 @@ package struct InvitationTicket: Hashable, Sendable, CustomStringConvertible {
     guard parts.count > 1 else { throw .noAddress }
     let typed = String(parts[1].filter { !$0.isWhitespace })
     guard !typed.isEmpty else { throw .noAddress }
-    let usual = ":\(Self.usualPort)"
+    let usual = ":\(Self.defaultPort)"
     // An IPv6 address needs no port, and then no brackets.
     let candidates = [typed, typed + usual, "[\(typed)]\(usual)"]
     guard let address = candidates.lazy.compactMap({ try? NetworkAddress(parsing: $0) }).first else {
@@ -40,7 +40,7 @@ package struct InvitationTicket: Hashable, Sendable, CustomStringConvertible {
 
   package var description: String {
     let address = self.address.description
-    let usual = ":\(Self.usualPort)"
+    let usual = ":\(Self.defaultPort)"
     return "\(self.code.text)@\(address.hasSuffix(usual) ? String(address.dropLast(usual.count)) : address)"
   }
 }

@@ -6,18 +6,18 @@ internal import BlocktreeClient
 actor DomainStatusCache {
   private let client: Client
   private let program: any CommandLineFunctions
-  private var lastStatus: (picture: DomainStatus, moment: ContinuousClock.Instant)?
+  private var lastStatus: (status: DomainStatus, fetchTime: ContinuousClock.Instant)?
   private var isExamining = false
   private var waiting: [CheckedContinuation<Void, Never>] = []
 
   /// How long a result is reused, because several windows may be open.
-  private static let age = Duration.seconds(2)
+  private static let reuseDuration = Duration.seconds(2)
 
   init(_ client: Client, _ program: any CommandLineFunctions) { (self.client, self.program) = (client, program) }
 
   func status() async -> DomainStatus {
     while self.isExamining { await withCheckedContinuation { self.waiting.append($0) } }
-    if let lastStatus, lastStatus.moment + Self.age > .now { return lastStatus.picture }
+    if let lastStatus, lastStatus.fetchTime + Self.reuseDuration > .now { return lastStatus.status }
     self.isExamining = true
     let picture = await self.program.examine(self.client)
     self.lastStatus = (picture, .now)

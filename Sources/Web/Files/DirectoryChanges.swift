@@ -12,10 +12,10 @@ struct DirectoryChanges: Sendable {
   private static let waitMax = Duration.seconds(20)
 
   /// Thrown to end the watch.
-  private struct Done: Error {}
+  private struct StopWatching: Error {}
 
   /// The latest report of the watch, for the answer.
-  private final class Latest: Sendable {
+  private final class LatestWatchReport: Sendable {
     let report: Mutex<(position: WatchPosition?, hasChanged: Bool)>
 
     init(_ position: WatchPosition?) { report = Mutex((position, position == nil)) }
@@ -34,7 +34,7 @@ struct DirectoryChanges: Sendable {
     let text = request.query["after"] ?? ""
     let position = WatchPosition(text)
     guard position != nil || text.isEmpty else { return .plain(.badRequest, "The position is malformed.") }
-    let latest = Latest(position)
+    let latest = LatestWatchReport(position)
     do {
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask {
@@ -43,14 +43,14 @@ struct DirectoryChanges: Sendable {
               $0 = (report.position, $0.hasChanged || !report.events.isEmpty)
               return $0.hasChanged
             }
-            if hasChanged { throw Done() }
+            if hasChanged { throw StopWatching() }
           }
         }
         group.addTask { try await Task.sleep(for: Self.waitMax) }
         defer { group.cancelAll() }
         try await group.next()
       }
-    } catch is Done {
+    } catch is StopWatching {
     } catch {
       return self.site.errorPage(error, about: self.path.text, request)
     }

@@ -12,7 +12,7 @@ struct FileActions: Sendable {
   /// - Parameters:
   ///   - places: the selected files and directories; `first` is the first of them.
   /// - Returns: nil for an unknown action.
-  func act(_ action: String, _ places: [WebPath], _ first: WebPath, _ form: FormFields) async -> Response? {
+  func performAction(_ action: String, _ places: [WebPath], _ first: WebPath, _ form: FormFields) async -> Response? {
     let client = self.site.client
     switch action {
     case "make":
@@ -32,14 +32,14 @@ struct FileActions: Sendable {
       }
     case "remove":
       guard !places.contains(where: { $0.name == nil }) else {
-        return self.say(.badRequest, "The root cannot be removed.")
+        return self.noticePage(.badRequest, "The root cannot be removed.")
       }
       return form.contains("sure")
-        ? await self.remove(places, isPermanent: form.contains("permanent")) : await self.ask(places)
+        ? await self.remove(places, isPermanent: form.contains("permanent")) : await self.removalConfirmationPage(places)
     case "keep" where form["days"] == "": return .redirect(to: "/files" + first.encoded + "?removed")
     case "keep":
       guard let days = form["days"].flatMap(UInt32.init), days <= 3_650 else {
-        return self.say(.badRequest, "The time must be a number of days, up to ten years.")
+        return self.noticePage(.badRequest, "The time must be a number of days, up to ten years.")
       }
       return await self.changeAndRedirect(first, then: first, page: "removed") {
         let rule = TrashRule.kept(seconds: days * 86_400)
@@ -55,7 +55,7 @@ struct FileActions: Sendable {
       }
     case "grant", "revoke":
       guard let principal = form["principal"], principal.utf8.first == UInt8(ascii: "/") else {
-        return self.say(.badRequest, "The person, process or group must be a path, such as /people/bob.")
+        return self.noticePage(.badRequest, "The person, process or group must be a path, such as /people/bob.")
       }
       return await self.changeAndRedirect(first, then: first, page: "about") {
         if action == "revoke" {
@@ -84,10 +84,10 @@ struct FileActions: Sendable {
   }
 
   private var invalidNameResponse: Response {
-    self.say(.badRequest, "This is not a valid name: it is empty, or has . or .. in it.")
+    self.noticePage(.badRequest, "This is not a valid name: it is empty, or has . or .. in it.")
   }
 
-  private func say(_ status: HTTPResponse.Status, _ sentence: String) -> Response {
+  private func noticePage(_ status: HTTPResponse.Status, _ sentence: String) -> Response {
     self.site.page(self.request, "This did not work", status: status, self.site.notice(sentence))
   }
 
@@ -120,7 +120,7 @@ struct FileActions: Sendable {
   /// If more files than this are selected, the confirmation page does not check whether they can be restored.
   private static let retentionCheckSelectionMax = 50
 
-  private func ask(_ places: [WebPath]) async -> Response {
+  private func removalConfirmationPage(_ places: [WebPath]) async -> Response {
     let program = self.site.program
     let list = places.prefix(100).map { HTML("li", [:], .name($0.text, program)) }
     let more = places.count > 100 ? HTML("li", [:], .text("and \(places.count - 100) more")) : .none
@@ -165,7 +165,7 @@ struct FileActions: Sendable {
   }
 
   static func sentence(_ failure: TreeRemoval.PathError, _ program: any CommandLineFunctions) -> String {
-    if let error = failure.error as? TreeRemoval.HasCluster {
+    if let error = failure.error as? TreeRemoval.DelegatedDirectoryError {
       return "\(error.path): it has a cluster of its own; run 'btrpc process drain' first"
     }
     return program.sentence(for: failure.error, about: failure.path, isNew: false)
@@ -176,14 +176,14 @@ struct FileActions: Sendable {
     _ title: String, then next: WebPath, _ body: @escaping @Sendable (Jobs.Progress) async -> Jobs.Job.State
   ) async -> Response {
     guard let job = await self.site.jobs.begin(title, body) else {
-      return self.say(.serviceUnavailable, "Too many tasks are running; try again when one of them has ended.")
+      return self.noticePage(.serviceUnavailable, "Too many tasks are running; try again when one of them has ended.")
     }
     switch job.state {
     case .running: break
     case .done: self.site.jobs.forget(job.id)
     case .failed(let sentence):
       self.site.jobs.forget(job.id)
-      return self.say(.conflict, sentence)
+      return self.noticePage(.conflict, sentence)
     }
     return .redirect(to: "/files" + next.encoded)
   }

@@ -17,7 +17,7 @@ struct FilesSite: Sendable {
   func answer(_ request: RequestHead) async -> RequestHeadResult? {
     if let path = request.webPath(behind: "/files") {
       switch request.method {
-      case "GET", "HEAD": return .response(await self.show(path, request))
+      case "GET", "HEAD": return .response(await self.responseToGet(path, request))
       case "PUT": return self.upload(to: path, request)
       default:
         var response = Response.plain(.methodNotAllowed, "This cannot be done here.")
@@ -28,7 +28,7 @@ struct FilesSite: Sendable {
     if request.method == "POST", request.path == "/archive" { return .body { await self.archive($0, request) } }
     if request.method == "POST", request.path.hasPrefix("/do/") {
       let action = String(request.path.dropFirst("/do/".count))
-      return .body { await self.act(action, $0, request) }
+      return .body { await self.performAction(action, $0, request) }
     }
     guard request.method == "GET" || request.method == "HEAD" else { return nil }
     if let path = request.webPath(behind: "/raw") { return .response(await self.fileContent(of: path, request)) }
@@ -43,7 +43,7 @@ struct FilesSite: Sendable {
 
   // MARK: Pages
 
-  private func show(_ path: WebPath, _ request: RequestHead) async -> Response {
+  private func responseToGet(_ path: WebPath, _ request: RequestHead) async -> Response {
     do {
       let info = try await self.site.client.stat(path.text)
       if info.type == .directory, request.query.contains("removed") {
@@ -146,11 +146,11 @@ struct FilesSite: Sendable {
     FormFields(encoded: try await content.bytes(limit: Self.formByteCountMax))
   }
 
-  private func act(_ action: String, _ content: RequestContent, _ request: RequestHead) async -> Response {
+  private func performAction(_ action: String, _ content: RequestContent, _ request: RequestHead) async -> Response {
     do {
       guard let form = try await self.form(content), let places = form.paths("place"), let first = places.first
       else { return Self.nothingSelectedResponse }
-      return await FileActions(site: self.site, request: request).act(action, places, first, form)
+      return await FileActions(site: self.site, request: request).performAction(action, places, first, form)
         ?? self.site.notFoundPage(request)
     } catch {
       return self.site.errorPage(error, about: nil, request)

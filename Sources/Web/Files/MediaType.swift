@@ -4,7 +4,7 @@
 package enum MediaType {
   /// Pictures that browsers display. SVG can contain scripts, so an SVG file is displayed only within a page and saved
   /// when it is opened directly.
-  private static let pictures = [
+  private static let pictureTypesByExtension = [
     "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
     "avif": "image/avif", "bmp": "image/bmp", "ico": "image/x-icon", "svg": "image/svg+xml",
   ]
@@ -25,13 +25,13 @@ package enum MediaType {
   }
 
   /// Nil if browsers cannot display the file as a picture.
-  package static func pictureType(_ name: String) -> String? { self.pictures[self.fileExtension(name)] }
+  package static func pictureType(_ name: String) -> String? { self.pictureTypesByExtension[self.fileExtension(name)] }
 
   /// Whether the picture may be opened directly.
   package static func isSafeToOpen(_ mediaType: String) -> Bool { mediaType != "image/svg+xml" }
 
   /// The media type for file managers.
-  package static func any(_ name: String) -> String {
+  package static func forFileManagers(_ name: String) -> String {
     self.pictureType(name) ?? self.nonPictureTypes[self.fileExtension(name)] ?? "application/octet-stream"
   }
 }

@@ -9,11 +9,11 @@ private import Synchronization
 final class TransferLimiter: Sendable {
   /// The slot of one transfer. Released with this object.
   final class Slot: Sendable {
-    private let transfers: TransferLimiter
+    private let limiter: TransferLimiter
 
-    fileprivate init(_ transfers: TransferLimiter) { self.transfers = transfers }
+    fileprivate init(_ limiter: TransferLimiter) { self.limiter = limiter }
 
-    deinit { transfers.count.withLock { $0 -= 1 } }
+    deinit { limiter.count.withLock { $0 -= 1 } }
   }
 
   static let countMax = 32
@@ -40,14 +40,14 @@ final class ResponseWriter: @unchecked Sendable {
   private var pending = ByteBuffer()
 
   /// Each write takes milliseconds, so small ones are combined.
-  private static let byteCountMin = 64 << 10
+  private static let flushThreshold = 64 << 10
 
   init(_ writer: any ResponseBodyWriter) { self.writer = writer }
 
   /// Returns when the connection has room for more. The caller must call `flush` after the last write.
   func write(_ bytes: [UInt8]) async throws {
     self.pending.writeBytes(bytes)
-    if self.pending.readableBytes >= Self.byteCountMin { try await self.flush() }
+    if self.pending.readableBytes >= Self.flushThreshold { try await self.flush() }
   }
 
   func flush() async throws {
@@ -60,7 +60,7 @@ final class ResponseWriter: @unchecked Sendable {
 /// The body of a response with a file or a part of it.
 struct FileBody: Sendable {
   /// The file is no longer the version that the response's headers describe.
-  struct Changed: Error {}
+  struct FileVersionChanged: Error {}
 
   let client: Client
   let path: String
@@ -83,7 +83,7 @@ struct FileBody: Sendable {
   private func copy(_ range: Range<UInt64>, to responseWriter: ResponseWriter) async throws {
     let info = self.info
     try await self.client.read(self.path, from: range.lowerBound, count: range.upperBound - range.lowerBound) { file in
-      guard file.info.id == info.id, file.info.version == info.version else { throw Changed() }
+      guard file.info.id == info.id, file.info.version == info.version else { throw FileVersionChanged() }
       for try await bytes in file { try await responseWriter.write(bytes) }
     }
     try await responseWriter.flush()

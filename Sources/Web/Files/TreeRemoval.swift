@@ -6,7 +6,7 @@ internal import BlocktreeClient
 /// Files go to the trash if there is one, and directories go there as a whole if possible.
 struct TreeRemoval: Sendable {
   /// The directory has its own cluster, which must be removed first.
-  struct HasCluster: Error {
+  struct DelegatedDirectoryError: Error {
     let path: String
   }
 
@@ -52,7 +52,7 @@ struct TreeRemoval: Sendable {
     while let directory = directories.popLast() {
       do {
         let info = try await self.client.stat(directory.text, followsLink: false)
-        if let generation = info.servedByGeneration, generation != 0 { throw HasCluster(path: directory.text) }
+        if let generation = info.servedByGeneration, generation != 0 { throw DelegatedDirectoryError(path: directory.text) }
         for try await entry in self.client.list(directory.text) where entry.type == .directory {
           directories.append(directory.appending(entry.name))
         }

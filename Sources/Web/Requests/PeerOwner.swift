@@ -9,7 +9,7 @@ internal import NIOCore
 /// make a browser send its cookies to a port of their own. So they must not use the page, even with the right secrets.
 package enum PeerOwner {
   /// An IPv4 address in the kernel's notation, as a number in the machine's byte order, and the port.
-  package struct End: Hashable, Sendable {
+  package struct SocketEndpoint: Hashable, Sendable {
     let address: UInt32
     let port: UInt16
 
@@ -38,11 +38,11 @@ package enum PeerOwner {
 
   /// The user whose socket connects `peer` with `own`, according to `/proc/net/tcp` and `tcp6`; nil if the socket is
   /// not listed.
-  package static func user(of peer: End, connectedTo own: End, in table: String) -> UInt32? {
+  package static func user(of peer: SocketEndpoint, connectedTo own: SocketEndpoint, in table: String) -> UInt32? {
     for line in table.split(separator: "\n").dropFirst() {
       let fields = line.split(separator: " ", omittingEmptySubsequences: true)
       // A socket without an inode has no owner any more, and the kernel lists it as root's.
-      guard fields.count > 9, fields[9] != "0", End(fields[1]) == peer, End(fields[2]) == own else { continue }
+      guard fields.count > 9, fields[9] != "0", SocketEndpoint(fields[1]) == peer, SocketEndpoint(fields[2]) == own else { continue }
       return UInt32(fields[7])
     }
     return nil
@@ -52,7 +52,7 @@ package enum PeerOwner {
   static func isTrusted(_ channel: any Channel) -> Bool {
     // Our own listening socket is always listed, so an empty list means that the kernel does not provide it.
     guard let table = Self.socketTable(), table.split(separator: "\n").count > 1 else { return true }
-    guard let peer = End(channel.remoteAddress), let own = End(channel.localAddress),
+    guard let peer = SocketEndpoint(channel.remoteAddress), let own = SocketEndpoint(channel.localAddress),
       let user = Self.user(of: peer, connectedTo: own, in: table)
     else { return false }
     return user == geteuid() || user == 0

@@ -35,7 +35,7 @@ package final class DAVLocks: Sendable {
   package init() {}
 
   /// The current locks that cover a path.
-  package func on(_ path: WebPath, now: ContinuousClock.Instant = .now) -> [Lock] {
+  package func covering(_ path: WebPath, now: ContinuousClock.Instant = .now) -> [Lock] {
     self.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
       return locks.filter { $0.covers(path) }

@@ -77,7 +77,7 @@ package enum DAVProperties {
     case "getlastmodified": return HTTPDate.text(info.modified)
     case "getetag": return XMLElement.escaped(info.entityTag)
     case "getcontentlength": return isDirectory ? nil : "\(info.size)"
-    case "getcontenttype": return isDirectory ? nil : MediaType.any(path.name ?? "")
+    case "getcontenttype": return isDirectory ? nil : MediaType.forFileManagers(path.name ?? "")
     case "lockdiscovery": return locks.map(DAVSite.activeLockXML).joined()
     case "supportedlock":
       return ["exclusive", "shared"].map {

@@ -33,7 +33,7 @@ extension DAVSite {
         // Resources on other servers are unknown.
         guard let path = resource.map({ self.destination($0, request) }) ?? first else { return false }
         switch state {
-        case .token(let token): return self.site.locks.on(path).contains { $0.token == token }
+        case .token(let token): return self.site.locks.covering(path).contains { $0.token == token }
         case .entityTag(let tag): return (try? await self.client.stat(path.text).entityTag) == tag
         }
       }
@@ -48,7 +48,7 @@ extension DAVSite {
   func requireUnlocked(_ request: RequestHead, toMakeOrRemove path: WebPath, isDeep: Bool = false) async throws {
     try await self.requireUnlocked(request, toChange: path, isDeep: isDeep)
     let tokens = request.headers["if"].flatMap(IfHeader.init)?.claimedLockTokens ?? []
-    guard let parent = path.parent, !self.site.locks.on(parent).isEmpty else { return }
+    guard let parent = path.parent, !self.site.locks.covering(parent).isEmpty else { return }
     guard self.site.locks.allowsChange(tokens, to: parent) else { throw Refusal(.locked, "lock-token-submitted") }
   }
 

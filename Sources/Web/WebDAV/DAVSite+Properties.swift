@@ -64,7 +64,7 @@ extension DAVSite {
   private func responseElement(_ path: WebPath, _ info: FileInfo, _ propertyRequest: DAVProperties.PropertyRequest)
     async throws -> String
   {
-    let locks = self.site.locks.on(path)
+    let locks = self.site.locks.covering(path)
     var stored: [XMLElement.Name: String] = [:]
     if propertyRequest.needsStored, info.type == .file || info.type == .directory {
       // If the caller may not read the stored properties, the file has none for it.
@@ -127,7 +127,7 @@ extension DAVSite {
     var changes: [(name: XMLElement.Name, change: PropertyChange?)] = []
     for part in update.elements where part.name == .dav("set") || part.name == .dav("remove") {
       for property in part.first(.dav("prop"))?.elements ?? [] {
-        let change = part.name == .dav("set") ? Self.setting(property, info) : Self.removing(property.name)
+        let change = part.name == .dav("set") ? Self.changeToSet(property, info) : Self.changeToRemove(property.name)
         changes.append((property.name, change))
       }
     }
@@ -150,7 +150,7 @@ extension DAVSite {
   }
 
   /// Nil if the property cannot be set.
-  private static func setting(_ property: XMLElement, _ info: FileInfo) -> PropertyChange? {
+  private static func changeToSet(_ property: XMLElement, _ info: FileInfo) -> PropertyChange? {
     let isTime =
       property.name == .dav("getlastmodified")
       || property.name == XMLElement.Name("urn:schemas-microsoft-com:", "Win32LastModifiedTime")
@@ -164,7 +164,7 @@ extension DAVSite {
     return .store(attribute, Array(property.standaloneXML.utf8))
   }
 
-  private static func removing(_ name: XMLElement.Name) -> PropertyChange? {
+  private static func changeToRemove(_ name: XMLElement.Name) -> PropertyChange? {
     name.namespace == "DAV:" || name == DAVProperties.executable
       ? nil : DAVProperties.attribute(for: name).map { .remove($0) }
   }

@@ -116,7 +116,7 @@ struct DAVSite: Sendable {
     let info = try await self.client.stat(path.text)
     guard info.hasContent else { throw Refusal(.methodNotAllowed) }
     var response = try await FileResponse(self.client, path.text, info).response(request, place)
-    response.headers[.contentType] = MediaType.any(path.name ?? "")
+    response.headers[.contentType] = MediaType.forFileManagers(path.name ?? "")
     // If a browser displays the file, it must run no scripts from it.
     response.headers[.contentSecurityPolicy] = "default-src 'none'; sandbox"
     return response
@@ -230,7 +230,7 @@ struct DAVSite: Sendable {
 
   /// The response for a tree that was removed only in part, with the reason.
   func partialRemovalResponse(_ failure: TreeRemoval.PathError, of path: WebPath) -> Response {
-    let status = failure.error is TreeRemoval.HasCluster ? .forbidden : HTTPResponse.Status(failure.error)
+    let status = failure.error is TreeRemoval.DelegatedDirectoryError ? .forbidden : HTTPResponse.Status(failure.error)
     let sentence = FileActions.sentence(failure, self.site.program)
     guard let place = WebPath(tree: failure.path), place != path else { return .plain(status, sentence) }
     return .multiStatus([

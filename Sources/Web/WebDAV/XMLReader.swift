@@ -113,24 +113,24 @@ package struct XMLReader {
   }
 
   /// The characters with which a name may begin in XML 1.0, without the colon.
-  private static let nameStarts: [ClosedRange<Unicode.Scalar>] = [
+  private static let nameStartCharacters: [ClosedRange<Unicode.Scalar>] = [
     "A"..."Z", "_"..."_", "a"..."z", "\u{C0}"..."\u{D6}", "\u{D8}"..."\u{F6}", "\u{F8}"..."\u{2FF}",
     "\u{370}"..."\u{37D}", "\u{37F}"..."\u{1FFF}", "\u{200C}"..."\u{200D}", "\u{2070}"..."\u{218F}",
     "\u{2C00}"..."\u{2FEF}", "\u{3001}"..."\u{D7FF}", "\u{F900}"..."\u{FDCF}", "\u{FDF0}"..."\u{FFFD}",
     "\u{10000}"..."\u{EFFFF}",
   ]
   /// Further characters that a name may contain.
-  private static let nameParts: [ClosedRange<Unicode.Scalar>] = [
+  private static let otherNameCharacters: [ClosedRange<Unicode.Scalar>] = [
     "-"...".", "0"..."9", "\u{B7}"..."\u{B7}", "\u{300}"..."\u{36F}", "\u{203F}"..."\u{2040}",
   ]
 
   /// Checks names strictly: clients may store properties, and an invalid name would make later responses unreadable.
   private static func isName(_ text: String) -> Bool {
-    guard let first = text.unicodeScalars.first, self.nameStarts.contains(where: { $0.contains(first) }) else {
+    guard let first = text.unicodeScalars.first, self.nameStartCharacters.contains(where: { $0.contains(first) }) else {
       return false
     }
     return text.unicodeScalars.allSatisfy { scalar in
-      (self.nameStarts + self.nameParts).contains { $0.contains(scalar) }
+      (self.nameStartCharacters + self.otherNameCharacters).contains { $0.contains(scalar) }
     }
   }
 

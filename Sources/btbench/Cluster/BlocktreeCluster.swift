@@ -100,7 +100,7 @@ struct BlocktreeCluster: MeasuredCluster {
     return leaders.count == 1 ? self.members.indices.first { leaders.contains(self.processPath($0)) } : nil
   }
 
-  func leaderViews() async -> String {
+  func describeLeaderSeenByEachMember() async -> String {
     var views: [String] = []
     for member in self.members.indices {
       do {

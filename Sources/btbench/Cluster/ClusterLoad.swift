@@ -91,7 +91,7 @@ struct ClusterLoad: Sendable {
         gap = max(gap, end - (last ?? start))
         return LoadResult(
           operations: latencies.total, failures: failures, seconds: (end - start) / .seconds(1),
-          processorSeconds: ProcessorTime.own, latencies: latencies.counts,
+          processorSeconds: ProcessorTime.ofThisProcess, latencies: latencies.counts,
           gapMilliseconds: gap / .milliseconds(1))
       }
     }
@@ -149,7 +149,7 @@ struct ClusterLoad: Sendable {
         }
         guard await barrier.wait() else { throw BenchFailure("another connection failed") }
         try await Task.sleep(for: .seconds(max(self.start.timeIntervalSinceNow, 0)))
-        let processor = ProcessorTime.own
+        let processor = ProcessorTime.ofThisProcess
         let start = ContinuousClock.now
         let end = start + self.duration
         let latencies = try await client.onEventLoop {
@@ -171,7 +171,7 @@ struct ClusterLoad: Sendable {
         }
         return LoadResult(
           operations: latencies.total, failures: 0, seconds: (ContinuousClock.now - start) / .seconds(1),
-          processorSeconds: ProcessorTime.own - processor, latencies: latencies.counts, gapMilliseconds: 0)
+          processorSeconds: ProcessorTime.ofThisProcess - processor, latencies: latencies.counts, gapMilliseconds: 0)
       }
     }
   }
@@ -195,22 +195,22 @@ struct ClusterLoad: Sendable {
 /// A barrier at which several tasks wait for each other, once.
 private final class Barrier: Sendable {
   private struct State {
-    var missing: Int
+    var awaitedCount: Int
     var hasFailed = false
     var waiters: [CheckedContinuation<Bool, Never>] = []
   }
 
   private let state: Mutex<State>
 
-  init(_ count: Int) { self.state = Mutex(State(missing: count)) }
+  init(_ count: Int) { self.state = Mutex(State(awaitedCount: count)) }
 
   /// Returns when all tasks have arrived; false if one has failed.
   func wait() async -> Bool {
     await withCheckedContinuation { waiter in
       let (waiters, isGood) = self.state.withLock { state in
-        state.missing -= 1
+        state.awaitedCount -= 1
         state.waiters.append(waiter)
-        return state.missing > 0 && !state.hasFailed
+        return state.awaitedCount > 0 && !state.hasFailed
           ? ([], true) : (Self.takeAllWaiters(&state.waiters), !state.hasFailed)
       }
       for waiter in waiters { waiter.resume(returning: isGood) }

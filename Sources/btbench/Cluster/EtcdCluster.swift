@@ -88,7 +88,7 @@ struct EtcdCluster: MeasuredCluster {
     return self.members.indices.contains(leader) ? leader : nil
   }
 
-  func leaderViews() async -> String { "" }
+  func describeLeaderSeenByEachMember() async -> String { "" }
 
   func prepareReads() async throws {
     _ = try await ExternalProgram.run(

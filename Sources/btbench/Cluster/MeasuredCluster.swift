@@ -18,7 +18,7 @@ protocol MeasuredCluster: Sendable {
   /// The leader; nil if the members disagree, or not all of them answer.
   func leader() async throws -> Int?
   /// Each member's view of the leader, for error messages.
-  func leaderViews() async -> String
+  func describeLeaderSeenByEachMember() async -> String
   /// Writes the data for reads, if necessary.
   func prepareReads() async throws
   /// The command that runs a load in one process and prints a `LoadResult`.
@@ -42,7 +42,7 @@ extension MeasuredCluster {
       if let leader = try await self.leader() { return leader }
       try await Task.sleep(for: .milliseconds(100))
     }
-    throw BenchFailure("there is no leader that all members know\n\(await self.leaderViews())")
+    throw BenchFailure("there is no leader that all members know\n\(await self.describeLeaderSeenByEachMember())")
   }
 
   func stop() async throws { try await self.members.stop(log: self.log) }

@@ -28,7 +28,7 @@ struct BenchMount: Sendable {
   var pid: Int32 { self.process.pid }
 
   /// Unmounts the directory normally.
-  func end() async throws {
+  func unmount() async throws {
     self.process.signal(SIGINT)
     guard try await self.process.end(within: Self.processTimeout) == .exited(0) else {
       throw BenchFailure("the mount did not end\(ExternalProgram.tail(of: self.log))")

@@ -55,7 +55,7 @@ struct FolderLoads: Sendable {
     let file = try Self.openFile(self.largeFilePath, O_RDONLY)
     defer { close(file) }
     // Disable read-ahead.
-    try Self.advise(file, POSIX_FADV_RANDOM, self.largeFilePath)
+    try Self.adviseKernel(file, POSIX_FADV_RANDOM, self.largeFilePath)
     let start = ContinuousClock.now
     let deadline = start + self.scale.loadDuration
     var count = 0
@@ -70,7 +70,7 @@ struct FolderLoads: Sendable {
   private func dropLargeFileFromCache() throws {
     let file = try Self.openFile(self.largeFilePath, O_RDONLY)
     defer { close(file) }
-    try Self.advise(file, POSIX_FADV_DONTNEED, self.largeFilePath)
+    try Self.adviseKernel(file, POSIX_FADV_DONTNEED, self.largeFilePath)
   }
 
   // MARK: Small files
@@ -109,7 +109,7 @@ struct FolderLoads: Sendable {
     guard result == 0 else { throw BenchFailure("\(call) \(path): \(String(cString: strerror(errno)))") }
   }
 
-  private static func advise(_ file: Int32, _ advice: Int32, _ path: String) throws {
+  private static func adviseKernel(_ file: Int32, _ advice: Int32, _ path: String) throws {
     // It returns the error, and does not set errno.
     let code = posix_fadvise(file, 0, 0, advice)
     guard code == 0 else { throw BenchFailure("posix_fadvise \(path): \(String(cString: strerror(code)))") }

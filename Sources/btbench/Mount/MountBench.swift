@@ -113,7 +113,7 @@ struct MountBench: Sendable {
       log: self.log)
     do {
       try await self.measurePhases(folder, folderKind, site.members.pids + [mount.pid], archive, &record)
-      try await mount.end()
+      try await mount.unmount()
     } catch {
       mount.forceUnmount()
       throw error

@@ -11,7 +11,7 @@ struct MessageLoads: Sendable {
   /// The ids of the processes that receive, answer and relay the messages.
   let pids: [Int32]
 
-  private var processorTime: Double { ProcessorTime.own + ProcessorTime.of(self.pids) }
+  private var processorTime: Double { ProcessorTime.ofThisProcess + ProcessorTime.of(self.pids) }
 
   private static let payload = MessagePayload(typeName: "bench", bytes: PseudorandomData.bytes(256))
   /// The number of messages between two checks of the time.

@@ -28,7 +28,7 @@ struct CrossClusterMove: Sendable {
   private static let singleRequestByteCountMax: UInt64 = 1 << 20
 
   /// An original that was copied, with its details at that time.
-  private struct Copied {
+  private struct CopiedOriginal {
     let path: RemotePath
     let info: FileInfo
   }
@@ -49,13 +49,13 @@ struct CrossClusterMove: Sendable {
 
   private func copy(
     _ source: RemotePath, to destination: RemotePath
-  ) async throws -> (info: FileInfo, copied: [Copied]) {
-    if source.isSameOrAncestor(of: destination) { throw Self.intoItself(source) }
+  ) async throws -> (info: FileInfo, copied: [CopiedOriginal]) {
+    if source.isSameOrAncestor(of: destination) { throw Self.moveIntoItselfError(source) }
     let original = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
     if original.type == .directory, await self.ancestors(of: destination).contains(original.id) {
-      throw Self.intoItself(source)
+      throw Self.moveIntoItselfError(source)
     }
-    var copied: [Copied] = []
+    var copied: [CopiedOriginal] = []
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.existingFile(destination) {
       guard present.type != .directory else {
@@ -115,7 +115,7 @@ struct CrossClusterMove: Sendable {
     return Set(way.compactMap(\.id))
   }
 
-  private static func intoItself(_ source: RemotePath) -> CommandFailure {
+  private static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {
     CommandFailure("\(source): a directory cannot be moved into itself")
   }
 
@@ -125,10 +125,10 @@ struct CrossClusterMove: Sendable {
   ///
   /// - Parameter top: the new top directory, once it exists. If the copy meets it, the source contains the destination.
   private func copy(
-    _ source: RemotePath, to destination: RemotePath, _ copied: inout [Copied], top: FileID? = nil
+    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], top: FileID? = nil
   ) async throws -> FileInfo {
     let info = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
-    if info.id == top { throw Self.intoItself(source) }
+    if info.id == top { throw Self.moveIntoItselfError(source) }
     let copy: FileInfo
     switch info.type {
     case .file:
@@ -154,7 +154,7 @@ struct CrossClusterMove: Sendable {
       }
     default: throw CommandFailure("\(source): files of the type \(info.type) cannot be moved to another cluster")
     }
-    copied.append(Copied(path: source, info: info))
+    copied.append(CopiedOriginal(path: source, info: info))
     return copy
   }
 
@@ -167,7 +167,7 @@ struct CrossClusterMove: Sendable {
       copy = try await client.setAttributes(path, AttributeChanges(modified: info.modified), followsLink: false)
     } else if info.size <= Self.singleRequestByteCountMax, info.holeByteCount == 0 {
       let file = try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
-      guard file.info.version == info.version else { throw Self.changed(source) }
+      guard file.info.version == info.version else { throw Self.changedDuringMoveError(source) }
       copy = try await client.write(file.bytes, to: path, mode, mode: info.initialCopyMode, modified: info.modified)
     } else {
       copy = try await self.copyContent(source, info, to: destination)
@@ -206,7 +206,7 @@ struct CrossClusterMove: Sendable {
       var end = info.size
       if keepsHoles {
         let extent = try await self.client.dataOrHole(in: source.text, at: offset)
-        guard extent.info.version == info.version else { throw Self.changed(source) }
+        guard extent.info.version == info.version else { throw Self.changedDuringMoveError(source) }
         end = extent.end
         if extent.isHole {
           try await writer.writeHole(byteCount: end - offset)
@@ -217,7 +217,7 @@ struct CrossClusterMove: Sendable {
       while offset < end {
         let count = Int(min(end - offset, Self.singleRequestByteCountMax))
         let part = try await self.client.readBytes(source.text, at: offset, count: count)
-        guard part.info.version == info.version, !part.bytes.isEmpty else { throw Self.changed(source) }
+        guard part.info.version == info.version, !part.bytes.isEmpty else { throw Self.changedDuringMoveError(source) }
         try await writer.write(part.bytes)
         offset += UInt64(part.bytes.count)
       }
@@ -286,7 +286,7 @@ struct CrossClusterMove: Sendable {
 
   /// Removes the originals. Stops with an error at a file that was changed after its copy. That file and all later
   /// originals remain.
-  private func removeOriginals(_ copied: [Copied]) async throws {
+  private func removeOriginals(_ copied: [CopiedOriginal]) async throws {
     // Removing one of several names raises the file's version by one.
     var removedNameCounts: [FileID: UInt64] = [:]
     for original in copied {
@@ -297,14 +297,14 @@ struct CrossClusterMove: Sendable {
         do {
           try await self.client.remove(path.text, ifStill: original.info.id, version: version)
         } catch let error as BlocktreeError where error.reason == .fileChanged {
-          throw Self.changed(path)
+          throw Self.changedDuringMoveError(path)
         }
         removedNameCounts[original.info.id, default: 0] += 1
       }
     }
   }
 
-  private static func changed(_ path: RemotePath) -> CommandFailure {
+  private static func changedDuringMoveError(_ path: RemotePath) -> CommandFailure {
     CommandFailure(
       "\(path): the file changed while it was being moved; the original is kept, and the copy may lack the change")
   }

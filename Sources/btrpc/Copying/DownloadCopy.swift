@@ -49,15 +49,15 @@ struct DownloadCopy: Sendable {
     var directories: [Directory] = []
     var links: [HardLink] = []
     /// The destinations of files that have several names.
-    var firstNames: [FileID: String] = [:]
+    var hardLinkTargets: [FileID: String] = [:]
     /// Hashes of the local names of running copies.
-    var names: Set<Int> = []
+    var runningNameHashes: Set<Int> = []
     /// Items with the same name as a running copy. They begin after that copy has ended.
-    var later: [Item] = []
+    var postponedItems: [Item] = []
 
     /// Reserves a local name; false if a running copy may have the same name. Names that differ only in case or in the
     /// encoding of accents count as equal, because some disks treat them so. A false match only causes a delay.
-    mutating func reserveName(_ local: String) -> Bool { self.names.insert(local.lowercased().hashValue).inserted }
+    mutating func reserveName(_ local: String) -> Bool { self.runningNameHashes.insert(local.lowercased().hashValue).inserted }
   }
 
   /// Chooses a local path for each source, like `cp`: in the destination if that is a directory, and otherwise the
@@ -91,8 +91,8 @@ struct DownloadCopy: Sendable {
     var items = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
     while !items.isEmpty {
       try await self.copy(items, &deferredSteps)
-      items = deferredSteps.later
-      (deferredSteps.later, deferredSteps.names) = ([], [])
+      items = deferredSteps.postponedItems
+      (deferredSteps.postponedItems, deferredSteps.runningNameHashes) = ([], [])
     }
     let made = deferredSteps.directories
     let failures = try await LocalFile.onThread {
@@ -124,7 +124,7 @@ struct DownloadCopy: Sendable {
     _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
     _ group: inout ThrowingTaskGroup<Void, any Error>
   ) async throws {
-    guard deferredSteps.reserveName(item.local) else { return deferredSteps.later.append(item) }
+    guard deferredSteps.reserveName(item.local) else { return deferredSteps.postponedItems.append(item) }
     do {
       let info =
         if let known = item.info { known } else {
@@ -163,10 +163,10 @@ struct DownloadCopy: Sendable {
       self.results.add(local: local, remote: remote.text, info)
     default:
       if self.isRecursive, info.linkCount > 1 {
-        if let first = deferredSteps.firstNames[info.id] {
+        if let first = deferredSteps.hardLinkTargets[info.id] {
           return deferredSteps.links.append(HardLink(remote: remote, info: info, local: local, first: first))
         }
-        deferredSteps.firstNames[info.id] = local
+        deferredSteps.hardLinkTargets[info.id] = local
       }
       let arrival = LocalWriteOptions(
         isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
@@ -188,7 +188,7 @@ struct DownloadCopy: Sendable {
         return copied
       }
       return try await self.source.downloadFile(
-        remote.text, toFile: local, arrival, progress: self.progress.forFile())
+        remote.text, toFile: local, arrival, progress: self.progress.makeFileCallback())
     }
     self.progress.addFile()
     self.results.add(local: local, remote: remote.text, copied)

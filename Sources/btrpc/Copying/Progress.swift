@@ -39,7 +39,7 @@ final class Progress: Sendable {
   }
 
   /// Makes a progress callback for one file. It takes the total of copied bytes, which a retry may reset.
-  func forFile() -> @Sendable (UInt64) -> Void {
+  func makeFileCallback() -> @Sendable (UInt64) -> Void {
     let last = Mutex<UInt64>(0)
     return { byteCount in
       let before = last.withLock { last in

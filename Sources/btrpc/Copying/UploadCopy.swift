@@ -30,7 +30,7 @@ struct UploadCopy: Sendable {
     let local: String
     let remote: RemotePath
     /// Whether the user named the destination. Otherwise it was derived from the local name.
-    let isNamed: Bool
+    let isDestinationExplicit: Bool
     /// The destination's directory, if this copy has created it.
     var directory: FileInfo?
   }
@@ -57,8 +57,8 @@ struct UploadCopy: Sendable {
     /// Directories get their attributes after their contents were written.
     var directories: [(item: Item, info: FileInfo)] = []
     /// The first name of each file that has several.
-    var firstNames: [LocalFile.Identity: Item] = [:]
-    var otherNames: [(item: Item, first: RemotePath)] = []
+    var hardLinkTargets: [LocalFile.Identity: Item] = [:]
+    var pendingHardLinks: [(item: Item, first: RemotePath)] = []
     /// The paths written so far; nil for a single source, which cannot cause conflicts.
     var written: Set<RemotePath>?
   }
@@ -72,8 +72,8 @@ struct UploadCopy: Sendable {
       for pair in pairs { try await self.copyTree(pair, isTop: true, &deferredSteps, &jobs, &group) }
       try await group.waitForAll()
     }
-    for (item, first) in deferredSteps.otherNames { try await self.link(item, to: first) }
-    for item in deferredSteps.firstNames.values where item.isLinkedReadOnly {
+    for (item, first) in deferredSteps.pendingHardLinks { try await self.link(item, to: first) }
+    for item in deferredSteps.hardLinkTargets.values where item.isLinkedReadOnly {
       try await self.setAttributes(item)
     }
     for directory in deferredSteps.directories.reversed() {
@@ -83,7 +83,7 @@ struct UploadCopy: Sendable {
 
   /// - Parameter info: the current details of the file or directory, if known.
   private func setAttributes(_ item: Item, of info: FileInfo? = nil) async throws {
-    let (path, mode, follows) = (item.remote.text, item.description.mode, item.pair.isNamed)
+    let (path, mode, follows) = (item.remote.text, item.description.mode, item.pair.isDestinationExplicit)
     do {
       _ = try await withErrorPath(path) {
         var changes = CopiedAttributes(item.description).changes
@@ -120,11 +120,11 @@ struct UploadCopy: Sendable {
       switch description.kind {
       case .file:
         if self.isRecursive, description.linkCount > 1 {
-          if let first = deferredSteps.firstNames[description.identity] {
-            deferredSteps.otherNames.append((item, first.remote))
+          if let first = deferredSteps.hardLinkTargets[description.identity] {
+            deferredSteps.pendingHardLinks.append((item, first.remote))
             return
           }
-          deferredSteps.firstNames[description.identity] = item
+          deferredSteps.hardLinkTargets[description.identity] = item
         }
         try await jobs.add(to: &group) { try await self.copyFile(item) }
       case .other where isTop:
@@ -141,7 +141,7 @@ struct UploadCopy: Sendable {
         deferredSteps.directories.append((item, info))
         for name in try await LocalFile.onThread({ try LocalFile.list(local) }) {
           let inside = Pair(
-            local: LocalPath.join(local, name), remote: remote.appending(name), isNamed: false,
+            local: LocalPath.join(local, name), remote: remote.appending(name), isDestinationExplicit: false,
             directory: isNew ? info : nil)
           try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group)
         }
@@ -165,7 +165,7 @@ struct UploadCopy: Sendable {
       guard let group = info.changes(toMode: mode).group else { return (info, true) }
       return (try await self.client.setAttributes(path, AttributeChanges(group: group)), true)
     } catch let error as BlocktreeError where error.reason == .alreadyExists {
-      let present = try await self.client.stat(path, followsLink: item.pair.isNamed)
+      let present = try await self.client.stat(path, followsLink: item.pair.isDestinationExplicit)
       guard present.type == .directory else {
         throw CommandFailure(
           "\(path): a file with this name exists, which is not a directory; remove it, or choose another name")
@@ -175,7 +175,7 @@ struct UploadCopy: Sendable {
       let open = FileMode(rawValue: present.mode.rawValue & (mode.rawValue | 0o7000) | 0o700)
       guard open != present.mode else { return (present, false) }
       let changed = try? await self.client.setAttributes(
-        path, AttributeChanges(mode: open), followsLink: item.pair.isNamed)
+        path, AttributeChanges(mode: open), followsLink: item.pair.isDestinationExplicit)
       return (changed ?? present, false)
     }
   }
@@ -229,7 +229,7 @@ struct UploadCopy: Sendable {
     do {
       let (info, hasChanged) = try await withErrorPath(remote.text, isNew: true) {
         if let copied = try await self.copySmall(item) { return copied }
-        let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.forFile())
+        let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.makeFileCallback())
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
           in: item.pair.directory)
@@ -250,7 +250,7 @@ struct UploadCopy: Sendable {
   }
 
   private func replacesByName(_ item: Item) -> Bool {
-    self.isRecursive && !item.pair.isNamed && !self.isReplacementUnsupported.isSet
+    self.isRecursive && !item.pair.isDestinationExplicit && !self.isReplacementUnsupported.isSet
   }
 
   /// The mode with which the file is written.
@@ -281,7 +281,7 @@ struct UploadCopy: Sendable {
       in: item.pair.directory, self.client)
     let info: FileInfo
     do { info = try await self.write(bytes, item, mode: mode.initialMode, modified: modified) } catch {
-      await mode.reopenFormerFile(at: path, self.client)
+      await mode.restoreFormerPermissions(at: path, self.client)
       throw error
     }
     return (try await mode.complete(info, at: path, modified: modified, self.client), hasChanged)

@@ -58,10 +58,10 @@ struct RevokedMemberDetectorTests {
       .heartbeatReply(round: HeartbeatRound(1), isWritable: true), .appendReply(.unwritable),
     ]
     for body in asking {
-      #expect(Message(incarnation: GroupIncarnation(1), term: Term(1), body: body).asksToBeFollowed, "\(body)")
+      #expect(Message(incarnation: GroupIncarnation(1), term: Term(1), body: body).claimsOrSeeksLeadership, "\(body)")
     }
     for body in answering {
-      #expect(!Message(incarnation: GroupIncarnation(1), term: Term(1), body: body).asksToBeFollowed, "\(body)")
+      #expect(!Message(incarnation: GroupIncarnation(1), term: Term(1), body: body).claimsOrSeeksLeadership, "\(body)")
     }
   }
 }

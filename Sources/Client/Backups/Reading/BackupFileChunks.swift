@@ -15,12 +15,12 @@ final class BackupFileChunks: BackupChunkSource {
   private let file: BufferedBackupFile
   private let path: String
   /// The offsets of parts at which chunks begin, and the digest before each. Saves searching for these parts again.
-  private let knownParts = Mutex<[UInt64: Digest32]>([:])
+  private let digestsBeforeParts = Mutex<[UInt64: Digest32]>([:])
 
   private static let knownPartCountMax = 1 << 16
   private static let chunkByteCountMin = 512 << 10
   /// Enough bytes for the key of an item, except for a few facts with long names.
-  private static let startByteCount = 512
+  private static let itemKeyPrefixByteCount = 512
   private static let skippedPartCountMax = 16
   /// The trailer is in the last bytes of the file, at most this many. The second number is for backups that lack data:
   /// their trailers name up to 1,000 files.
@@ -80,7 +80,7 @@ final class BackupFileChunks: BackupChunkSource {
           guard let next = try await parts.next() else { return nil }
           items = next.message.items
         }
-        if let item = BackupItem(Array(items.prefix(Self.startByteCount))) {
+        if let item = BackupItem(Array(items.prefix(Self.itemKeyPrefixByteCount))) {
           return BackupChunkStart(position: first.offset, key: item.sortKey)
         }
         break
@@ -104,25 +104,25 @@ final class BackupFileChunks: BackupChunkSource {
       try items.add(first.message.items.dropFirst(skipped), first.message.itemByteCounts)
       var end = self.end
       while true {
-        let formerDigest = parts.formerDigest
+        let previousDigest = parts.previousDigest
         guard let part = try await parts.next() else { break }
         if items.byteCount >= Self.chunkByteCountMin, let continued = try part.continuedByteCount() {
           try items.add(part.message.items.prefix(continued), [])
           end = part.offset
-          self.note(formerDigest, before: end)
+          self.cacheDigest(previousDigest, before: end)
           break
         }
         try items.add(part.message.items, part.message.itemByteCounts)
       }
       guard items.isComplete else { throw BackupFault.truncated }
-      return items.all.isEmpty ? nil : try BackupChunk(first.offset..<end, items.all)
+      return items.completeItems.isEmpty ? nil : try BackupChunk(first.offset..<end, items.completeItems)
     }
   }
 
   // MARK: Parts
 
   private func parts(atOrAfter position: UInt64) async throws -> BackupFilePartReader? {
-    if let digest = self.knownParts.withLock({ $0[position] }) {
+    if let digest = self.digestsBeforeParts.withLock({ $0[position] }) {
       return BackupFilePartReader(self.file, at: position, after: digest)
     }
     return try await BackupFilePartReader.find(atOrAfter: position, in: self.file)
@@ -133,16 +133,16 @@ final class BackupFileChunks: BackupChunkSource {
     _ parts: inout BackupFilePartReader
   ) async throws -> (BackupFilePart, skipped: Int)? {
     while true {
-      let formerDigest = parts.formerDigest
+      let previousDigest = parts.previousDigest
       guard let part = try await parts.next() else { return nil }
       guard let continued = try part.continuedByteCount() else { continue }
-      self.note(formerDigest, before: part.offset)
+      self.cacheDigest(previousDigest, before: part.offset)
       return (part, continued)
     }
   }
 
-  private func note(_ digest: Digest32, before offset: UInt64) {
-    self.knownParts.withLock { known in
+  private func cacheDigest(_ digest: Digest32, before offset: UInt64) {
+    self.digestsBeforeParts.withLock { known in
       if known.count >= Self.knownPartCountMax { known = [:] }
       known[offset] = digest
     }
@@ -159,7 +159,7 @@ final class BackupFileChunks: BackupChunkSource {
 
 /// Assembles items from the bytes of consecutive parts. The first bytes must be the beginning of an item.
 private struct ItemAssembler {
-  private(set) var all: [[UInt8]] = []
+  private(set) var completeItems: [[UInt8]] = []
   private(set) var byteCount = 0
   private var partialItem: [UInt8] = []
   private var missingByteCount = 0
@@ -185,7 +185,7 @@ private struct ItemAssembler {
     self.partialItem.append(contentsOf: piece)
     guard self.missingByteCount == 0 else { return }
     self.byteCount += self.partialItem.count
-    self.all.append(self.partialItem)
+    self.completeItems.append(self.partialItem)
     self.partialItem = []
   }
 }

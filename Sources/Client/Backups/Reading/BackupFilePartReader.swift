@@ -26,28 +26,28 @@ struct BackupFilePart: Sendable {
 struct BackupFilePartReader: Sendable {
   private var file: BufferedBackupFile
   private(set) var offset: UInt64
-  private(set) var formerDigest: Digest32
+  private(set) var previousDigest: Digest32
 
   /// The largest size of a part: length, message and digest.
   private static let partByteCountMax = 4 + BackupFormat.messageByteCountMax + Digest32.byteCount
   private static let beginning = BackupFormat.beginning()
   /// The number of bytes by which a possible part is recognized: its length, and the tag of a field.
-  private static let recognizedByteCount = 5
-  private static let searchedByteCount = Digest32.byteCount + Self.partByteCountMax + Self.recognizedByteCount
+  private static let partPrefixByteCount = 5
+  private static let searchWindowByteCount = Digest32.byteCount + Self.partByteCountMax + Self.partPrefixByteCount
   private static let searchedStepCountMax = 16
 
   /// Begins with the first part. Does not check the bytes before it.
   init(_ file: BufferedBackupFile) {
     self.file = file
     self.offset = UInt64(Self.beginning.count)
-    self.formerDigest = Digest32(sha256: Self.beginning)
+    self.previousDigest = Digest32(sha256: Self.beginning)
   }
 
   /// Begins with the part at an offset.
   ///
-  /// - Parameter formerDigest: the digest before this part.
-  init(_ file: BufferedBackupFile, at offset: UInt64, after formerDigest: Digest32) {
-    (self.file, self.offset, self.formerDigest) = (file, offset, formerDigest)
+  /// - Parameter previousDigest: the digest before this part.
+  init(_ file: BufferedBackupFile, at offset: UInt64, after previousDigest: Digest32) {
+    (self.file, self.offset, self.previousDigest) = (file, offset, previousDigest)
   }
 
   /// The next part; nil at the end of the file.
@@ -60,13 +60,13 @@ struct BackupFilePartReader: Sendable {
     let part = try await self.file.bytes(at: self.offset, count: 4 + byteCount + Digest32.byteCount)
     guard part.count == 4 + byteCount + Digest32.byteCount else { throw BackupFault.truncated }
     let message = Array(part.dropFirst(4).prefix(byteCount))
-    let digest = BackupFormat.digest(of: Array(length), message, after: self.formerDigest)
+    let digest = BackupFormat.digest(of: Array(length), message, after: self.previousDigest)
     guard digest == Digest32(bytes: part.suffix(Digest32.byteCount)) else { throw BackupFault.checksumWrong }
     guard let response = try? Blocktree_V1_BackupResponse(serializedBytes: message) else {
       throw BackupFault.itemMalformed
     }
     let offset = self.offset
-    (self.offset, self.formerDigest) = (offset + UInt64(part.count), digest)
+    (self.offset, self.previousDigest) = (offset + UInt64(part.count), digest)
     return BackupFilePart(offset: offset, message: response)
   }
 
@@ -82,27 +82,27 @@ struct BackupFilePartReader: Sendable {
     var start = offset - UInt64(min(Int(clamping: offset), Digest32.byteCount))
     // In an undamaged file, the first step finds a part.
     for _ in 0..<self.searchedStepCountMax {
-      let bytes = Array(try await file.bytes(at: start, count: self.searchedByteCount))
+      let bytes = Array(try await file.bytes(at: start, count: self.searchWindowByteCount))
       var index = Digest32.byteCount
-      while let candidate = self.possiblePart(in: bytes, from: index) {
-        if let formerDigest = Digest32(bytes: bytes[(candidate - Digest32.byteCount)..<candidate]) {
-          let reader = BackupFilePartReader(file, at: start + UInt64(candidate), after: formerDigest)
+      while let candidate = self.indexOfCandidatePart(in: bytes, from: index) {
+        if let previousDigest = Digest32(bytes: bytes[(candidate - Digest32.byteCount)..<candidate]) {
+          let reader = BackupFilePartReader(file, at: start + UInt64(candidate), after: previousDigest)
           if try await reader.isAtRealPart() { return reader }
         }
         index = candidate + 1
       }
-      guard bytes.count == self.searchedByteCount else { return nil }
+      guard bytes.count == self.searchWindowByteCount else { return nil }
       // Continue with the first index that was not checked.
-      start += UInt64(bytes.count - self.recognizedByteCount + 1 - Digest32.byteCount)
+      start += UInt64(bytes.count - self.partPrefixByteCount + 1 - Digest32.byteCount)
     }
     throw BackupFault.checksumWrong
   }
 
   /// The first index from which the bytes look like a part: a length that is possible, and the tag of a field.
-  private static func possiblePart(in bytes: [UInt8], from index: Int) -> Int? {
+  private static func indexOfCandidatePart(in bytes: [UInt8], from index: Int) -> Int? {
     bytes.withUnsafeBufferPointer { bytes in
       var index = index
-      while index + Self.recognizedByteCount <= bytes.count {
+      while index + Self.partPrefixByteCount <= bytes.count {
         // Messages have up to 256 KiB, so the highest byte of the length is 0, and the next one at most 4. Then comes
         // the tag of one of the fields 1 to 4, which all begin with their length.
         if bytes[index + 3] == 0, bytes[index + 2] <= 4, bytes[index + 4] & 7 == 2, 1...4 ~= bytes[index + 4] >> 3 {

@@ -10,7 +10,7 @@ final class BackupItemFinder: Sendable {
     var starts: [UInt64: BackupChunkStart?] = [:]
     var chunks: [UInt64: BackupChunk] = [:]
     /// The positions in `chunks`, the most recently used one last.
-    var recent: [UInt64] = []
+    var positionsByLastUse: [UInt64] = []
     var byteCount = 0
   }
 
@@ -97,8 +97,8 @@ final class BackupItemFinder: Sendable {
   private func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
     let known = self.cache.withLock { cache -> BackupChunk? in
       guard let chunk = cache.chunks[position] else { return nil }
-      cache.recent.removeAll { $0 == position }
-      cache.recent.append(position)
+      cache.positionsByLastUse.removeAll { $0 == position }
+      cache.positionsByLastUse.append(position)
       return chunk
     }
     if let known { return known }
@@ -106,10 +106,10 @@ final class BackupItemFinder: Sendable {
     self.cache.withLock { cache in
       // Another task may have read the same chunk.
       guard cache.chunks.updateValue(chunk, forKey: position) == nil else { return }
-      cache.recent.append(position)
+      cache.positionsByLastUse.append(position)
       cache.byteCount += chunk.byteCount
-      while cache.byteCount > Self.cachedByteCountMax, cache.recent.count > 1 {
-        cache.byteCount -= cache.chunks.removeValue(forKey: cache.recent.removeFirst())?.byteCount ?? 0
+      while cache.byteCount > Self.cachedByteCountMax, cache.positionsByLastUse.count > 1 {
+        cache.byteCount -= cache.chunks.removeValue(forKey: cache.positionsByLastUse.removeFirst())?.byteCount ?? 0
       }
     }
     return chunk

@@ -16,7 +16,7 @@ extension BackupTree {
     } else if let root = try await self.rootDirectory() {
       start = root
     } else {
-      throw try await self.unidentified(path)
+      throw try await self.fileIDRequiredError(path)
     }
     self.state.withLock { $0.starts.append(start) }
     return start
@@ -44,7 +44,7 @@ extension BackupTree {
   ///
   /// Only the key of a directory reveals the names in it. So this caller must say which id the file or directory has
   /// whose key the caller does have. The error lists the ids that are possible for the path.
-  private func unidentified(_ path: TreePath) async throws -> BlocktreeError {
+  private func fileIDRequiredError(_ path: TreePath) async throws -> BlocktreeError {
     var fitting = Set<String>()
     for record in try await self.recordsWithReadcap() {
       guard let key = self.keyFromReadcap(of: record) else { continue }

@@ -64,7 +64,7 @@ package struct BackupChoice: Sendable {
 
   /// The backups of several clusters are made one after the other, and their times come from different clocks. So
   /// backups that were made up to an hour after the named one are used together with it.
-  private static let sameTimeSeconds: Int64 = 3_600
+  private static let backupSetWindowSeconds: Int64 = 3_600
 
   /// - Parameters:
   ///   - domain: considers only the backups of this domain.
@@ -84,7 +84,7 @@ package struct BackupChoice: Sendable {
     guard let named = backups.first(where: { $0.id == id && $0.domain == domain }) else { return nil }
     self.init(
       backups.filter { $0.generation != named.generation || $0.id == id }, of: domain,
-      notAfter: Timestamp(seconds: named.time.seconds + Self.sameTimeSeconds, fraction: 0), now: now)
+      notAfter: Timestamp(seconds: named.time.seconds + Self.backupSetWindowSeconds, fraction: 0), now: now)
   }
 
   /// One choice for each backup of the root directory's cluster, oldest first. If there are none, one for each backup

@@ -16,7 +16,7 @@ final class StoredBackupChunks: BackupChunkSource {
   /// Each list names about a thousand pieces.
   private static let knownListCountMax = 256
   /// Enough bytes for the key of an item, except for a few facts with long names.
-  private static let startByteCount = 512
+  private static let itemKeyPrefixByteCount = 512
   private static let skippedPieceCountMax = 16
 
   init(_ backup: StoredBackup, in store: BackupStore) {
@@ -47,7 +47,7 @@ final class StoredBackupChunks: BackupChunkSource {
   private func start(at position: UInt64, verifying: Bool) async throws -> BackupChunkStart? {
     guard let piece = try await self.piece(at: position) else { return nil }
     // The first four bytes are the length of the first item.
-    if !verifying, let start = try await self.store.readUnverifiedStart(of: piece, count: Self.startByteCount),
+    if !verifying, let start = try await self.store.readUnverifiedStart(of: piece, count: Self.itemKeyPrefixByteCount),
       let item = BackupItem(Array(start.dropFirst(4)))
     {
       return BackupChunkStart(position: position, key: item.sortKey)

@@ -65,7 +65,7 @@ package struct BackupCreate: ClientCommand {
   package func run(_ client: Client) async throws {
     let progress = Progress("backup", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
-    let note = progress.forFile()
+    let note = progress.makeFileCallback()
     let cluster = try await self.scope.cluster(client)
     let (domain, generation) = (client.profile.domain, try await cluster.status().generation)
     let made: BackupStore.AddedBackup
@@ -248,10 +248,10 @@ package struct BackupVerify: AsyncParsableCommand {
   package func run() async throws {
     let progress = Progress("verify", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
-    let (note, wanted, temporary) = (progress.forFile(), self.id, self.temporary)
+    let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
     let (summary, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLock {
-        let (id, backup) = try await Self.choose(wanted, in: store)
+        let (id, backup) = try await Self.chooseBackup(wanted, in: store)
         return (
           backup.summary, try await store.verifyAndTestRestore(id, backup, in: temporary, progress: note)
         )
@@ -275,7 +275,7 @@ package struct BackupVerify: AsyncParsableCommand {
     if !report.isWell { throw ExitCode.failure }
   }
 
-  static func choose(_ id: String?, in store: BackupStore) async throws -> (String, StoredBackup) {
+  static func chooseBackup(_ id: String?, in store: BackupStore) async throws -> (String, StoredBackup) {
     if let id {
       guard let backup = try await store.backup(id) else {
         throw CommandFailure("\(store.location.storePath) has no backup \(id); see 'btrpc backup list'")
@@ -317,7 +317,7 @@ package struct BackupExport: AsyncParsableCommand {
   package func run() async throws {
     let (wanted, file) = (self.id, self.file)
     let id = try await self.target.withStore(self.options) { store in
-      let (id, backup) = try await BackupVerify.choose(wanted, in: store)
+      let (id, backup) = try await BackupVerify.chooseBackup(wanted, in: store)
       _ = try await store.export(backup, toFile: file)
       return id
     }

@@ -22,10 +22,10 @@ struct BackupMetrics {
         $0.memory.lastBackup ?? 0
       },
       family("late_time_seconds", "After when the next backup is late, in seconds since 1970.") {
-        BackupPlan.lateTime($0.every, last: $0.memory.lastBackup ?? $0.since)
+        BackupPlan.overdueTime($0.every, last: $0.memory.lastBackup ?? $0.since)
       },
       family("trial_late_time_seconds", "After when the next trial is late, in seconds since 1970.") {
-        BackupPlan.lateTime($0.trialEvery, last: $0.memory.lastTrial ?? $0.since)
+        BackupPlan.overdueTime($0.trialEvery, last: $0.memory.lastTrial ?? $0.since)
       },
       family("damaged", "1 when the last trial has failed; 'btrpc doctor' says why.") {
         $0.memory.trialProblem == nil ? 0 : 1

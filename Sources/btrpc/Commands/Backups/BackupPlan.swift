@@ -48,7 +48,7 @@ package struct BackupPlan: Codable, Hashable, Sendable {
   }
 
   /// Whether both plans are for the same cluster and target. Compares bytes: names that look equal may differ.
-  package func hasSamePurpose(as other: BackupPlan) -> Bool {
+  package func hasSameClusterAndTarget(as other: BackupPlan) -> Bool {
     self.directory == other.directory && self.target.utf8.elementsEqual(other.target.utf8)
   }
 
@@ -68,11 +68,11 @@ package struct BackupPlan: Codable, Hashable, Sendable {
   /// Whether a task is late: more than two periods and an hour have passed since it last ran. So a daily task is not
   /// late if the machine was off for a night.
   package static func isLate(_ period: BackupPeriod, last: Int64, now: Timestamp) -> Bool {
-    now.seconds > self.lateTime(period, last: last)
+    now.seconds > self.overdueTime(period, last: last)
   }
 
   /// The time after which a task is late. The last time comes from a file and may be any number, so clamp the sum.
-  static func lateTime(_ period: BackupPeriod, last: Int64) -> Int64 {
+  static func overdueTime(_ period: BackupPeriod, last: Int64) -> Int64 {
     let (time, isBeyond) = last.addingReportingOverflow(2 * period.seconds + 3_600)
     return isBeyond ? .max : time
   }

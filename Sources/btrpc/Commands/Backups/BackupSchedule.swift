@@ -75,7 +75,7 @@ package struct BackupSchedule: AsyncParsableCommand {
       try BackupPlans.change(directory) { plans in
         // Without a directory, remove all plans for this target.
         let others = plans.filter { plan in
-          removed.path == nil ? !plan.target.utf8.elementsEqual(text.utf8) : !plan.hasSamePurpose(as: removed)
+          removed.path == nil ? !plan.target.utf8.elementsEqual(text.utf8) : !plan.hasSameClusterAndTarget(as: removed)
         }
         guard others.count < plans.count else {
           throw CommandFailure("nothing is scheduled for \(text); see 'btrpc backup schedule'")
@@ -91,7 +91,7 @@ package struct BackupSchedule: AsyncParsableCommand {
     plan.keep = self.retention.retention ?? .standard
     let planned = plan
     try BackupPlans.change(directory) { plans in
-      if let index = plans.firstIndex(where: planned.hasSamePurpose) {
+      if let index = plans.firstIndex(where: planned.hasSameClusterAndTarget) {
         let (since, memory) = (plans[index].since, plans[index].memory)
         plans[index] = planned
         (plans[index].since, plans[index].memory) = (since, memory)
@@ -220,7 +220,7 @@ package struct ScheduledBackupRun: ClientCommand {
       let seen = memory
       try BackupPlans.change(directory) { plans in
         // Find the plan again, because the user may have changed the plans meanwhile.
-        for index in plans.indices where plans[index].hasSamePurpose(as: plan) {
+        for index in plans.indices where plans[index].hasSameClusterAndTarget(as: plan) {
           plans[index].memory = seen
         }
       }

@@ -13,7 +13,7 @@ struct BackupTrial: Sendable {
   let directory: String
 
   /// Additional space that a store needs besides its contents, in bytes.
-  private static let overhead: UInt64 = 256 << 20
+  private static let storeOverheadByteCount: UInt64 = 256 << 20
 
   /// `$TMPDIR`, or the standard directory for large temporary files.
   static var defaultDirectory: String {
@@ -28,7 +28,7 @@ struct BackupTrial: Sendable {
     let byteCount = min(summary.itemByteCount, 1 << 60)
     let temporary = try await LocalFile.onThread {
       TrialDirectory.removeAbandoned(in: self.directory)
-      try self.requireRoom(byteCount + byteCount / 8 + Self.overhead)
+      try self.requireRoom(byteCount + byteCount / 8 + Self.storeOverheadByteCount)
       return try TrialDirectory(in: self.directory)
     }
     defer { temporary.remove() }

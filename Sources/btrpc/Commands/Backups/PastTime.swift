@@ -47,7 +47,7 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
       guard let time = self.numbers(halves[1], separators: ":-"), 2...3 ~= time.count else { return nil }
       fields += time
     }
-    guard 1_970...9_999 ~= fields[0], self.exists(fields) else { return nil }
+    guard 1_970...9_999 ~= fields[0], self.isValidCalendarTime(fields) else { return nil }
     return .calendar(fields, isUTC: isUTC)
   }
 
@@ -65,7 +65,7 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
   }
 
   /// Whether the calendar has this time. The system's functions count a 30 February as 2 March.
-  private static func exists(_ fields: [Int32]) -> Bool {
+  private static func isValidCalendarTime(_ fields: [Int32]) -> Bool {
     var parts = self.parts(fields)
     var time = timegm(&parts)
     var found = tm()

@@ -53,7 +53,7 @@ package struct ClusterBackup: ClientCommand {
   package func run(_ client: Client) async throws {
     let progress = Progress(self.file, total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
-    let note = progress.forFile()
+    let note = progress.makeFileCallback()
     let summary = try await self.scope.cluster(client).backup(toFile: self.file, progress: note)
     progress.finish()
     if self.file != "-" { try BackupReport(summary).print(asJSON: self.options.json) }

@@ -94,7 +94,7 @@ package struct ClusterScrub: ClientCommand {
   ) async {
     let progress = Progress("verifying", total: nil, isQuiet: self.quiet || self.options.json)
     defer { progress.finish() }
-    let notes = members.map { _ in progress.forFile() }
+    let notes = members.map { _ in progress.makeFileCallback() }
     var waiting = Set(members.indices.filter { results[$0]?.pass != nil })
     var lastHeard = members.map { _ in ContinuousClock.now }
     while !waiting.isEmpty, !Task.isCancelled {

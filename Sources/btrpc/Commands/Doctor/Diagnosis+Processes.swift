@@ -144,7 +144,7 @@ extension Diagnosis {
   private static let clockDifferenceMax = Duration.seconds(2)
 
   /// Finds wrong clocks. The clock that most others agree with counts as right.
-  static func clocks(_ facts: DomainFacts) -> [Finding] {
+  static func wrongClocks(_ facts: DomainFacts) -> [Finding] {
     struct ClockReading {
       var name: String?
       var lead: Duration
@@ -184,7 +184,7 @@ extension Diagnosis {
     }
   }
 
-  static func releases(_ facts: DomainFacts) -> [Finding] {
+  static func releaseMismatches(_ facts: DomainFacts) -> [Finding] {
     let members = facts.processes.compactMap { process in process.status.map { (process.name, $0.release) } }
     let releases = Dictionary(grouping: members, by: \.1).sorted { $0.key > $1.key }
     func name(_ release: String) -> String { release.isEmpty ? "an earlier one" : release }
@@ -217,7 +217,7 @@ extension Diagnosis {
     }
   }
 
-  static func relayed(_ facts: DomainFacts) -> [Finding] {
+  static func relayedProcesses(_ facts: DomainFacts) -> [Finding] {
     facts.processes.compactMap { process in
       guard case .relayed(let relay)? = process.examination?.connectionRoute else { return nil }
       let address = process.addresses.first ?? "its address"

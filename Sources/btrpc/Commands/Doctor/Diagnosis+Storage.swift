@@ -50,7 +50,7 @@ extension Diagnosis {
   private static let lagEntriesMax: UInt64 = 1_000
 
   /// Members that lag behind the leader, and members that answer here but not to the leader.
-  static func lags(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
+  static func laggingMembers(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.filter(\.hasLeader).flatMap { cluster in
       cluster.view.members.filter { $0.hasProgress && $0.member != cluster.view.member }.compactMap { member in
         let command = "btrpc cluster status\(self.pathOption(cluster.directory))"
@@ -58,7 +58,7 @@ extension Diagnosis {
         let (silence, lag) = (member.progress.silenceMs, member.progress.lag)
         if silence > DomainFacts.memberSilenceMillisecondsMax {
           // Skip members that do not answer here: they have a finding of their own.
-          guard cluster.answering.contains(member.member) else { return nil }
+          guard cluster.answeringMemberIDs.contains(member.member) else { return nil }
           let time = Format.duration(.milliseconds(Int64(clamping: silence)))
           return Finding(
             .warning, [name], "\(leader) has heard nothing of \(name) for \(time), though it answers here",

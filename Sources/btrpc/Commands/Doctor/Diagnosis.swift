@@ -84,12 +84,12 @@ package struct Diagnosis: Sendable {
       ("operating.md#renew-certificates", self.certificates(facts)),
       ("disks.md#a-full-disk", self.disks(facts)),
       ("backups.md#when-something-is-wrong", self.backups(facts)),
-      ("reads.md", self.clocks(facts)),
-      ("clusters.md#see-how-it-is", self.lags(clusters)),
+      ("reads.md", self.wrongClocks(facts)),
+      ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
       ("operating.md#what-is-wrong", self.tasks(facts)),
-      ("operating.md#upgrade-and-go-back", self.releases(facts)),
+      ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),
       ("clusters.md#add-a-process", self.awaitingMembership(facts)),
-      ("firewalls.md", self.relayed(facts)),
+      ("firewalls.md", self.relayedProcesses(facts)),
       ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
     ]
   }

@@ -168,7 +168,7 @@ struct DomainExamination: Sendable {
       while true {
         while running < Self.searchTasksMax, next < queue.count, isWithinLimits() {
           let directory = queue[next]
-          tasks.addTask { await self.look(into: directory, isFirst: directory == self.start) }
+          tasks.addTask { await self.searchDirectory(into: directory, isFirst: directory == self.start) }
           (next, running) = (next + 1, running + 1)
         }
         guard running > 0, let looked = await tasks.next() else { break }
@@ -182,7 +182,7 @@ struct DomainExamination: Sendable {
     }
   }
 
-  private func look(into directory: RemotePath, isFirst: Bool) async -> DirectorySearchResult {
+  private func searchDirectory(into directory: RemotePath, isFirst: Bool) async -> DirectorySearchResult {
     var looked = DirectorySearchResult()
     var mayHaveProcesses = isFirst
     do {

@@ -46,7 +46,7 @@ package struct DomainFacts: Sendable {
     /// The voters that the leader has heard recently. Without a status from the leader, the voters that have answered.
     let reachableVoters: [Blocktree_V1_ClusterMember]
     /// The ids of the members that have answered here.
-    let answering: Set<UInt64>
+    let answeringMemberIDs: Set<UInt64>
 
     /// Whether the cluster has a leader. Possibly only the other members can reach it.
     var hasLeader: Bool { self.view.role == .leader || self.view.leader.member != 0 }
@@ -95,17 +95,17 @@ package struct DomainFacts: Sendable {
         let view = statuses.max(by: { Self.statusRank($0) < Self.statusRank($1) })
       else { return nil }
       let voters = view.members.filter { $0.vote != .learner }
-      let answering = Set(statuses.map(\.member))
+      let answeringMemberIDs = Set(statuses.map(\.member))
       let heard = voters.filter { member in
         guard view.role == .leader else {
-          return answering.contains(member.member) || member.member == view.leader.member
+          return answeringMemberIDs.contains(member.member) || member.member == view.leader.member
         }
         let limit =
-          answering.contains(member.member)
+          answeringMemberIDs.contains(member.member)
           ? Self.memberSilenceMillisecondsMax : Self.unreachableHereSilenceMillisecondsMax
         return member.member == view.member || member.progress.silenceMs <= limit
       }
-      return Cluster(directory: directory, view: view, voters: voters, reachableVoters: heard, answering: answering)
+      return Cluster(directory: directory, view: view, voters: voters, reachableVoters: heard, answeringMemberIDs: answeringMemberIDs)
     }
   }
 

@@ -37,7 +37,7 @@ package struct TasksCommand: ClientCommand {
     var ended: [BackgroundTask] = []
     if self.taskWaitFlags.wait {
       for (number, task) in tasks.enumerated() where !task.isOver {
-        tasks[number] = try await self.taskWaitFlags.end(of: task, client, isQuiet: self.options.json)
+        tasks[number] = try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json)
         ended.append(tasks[number])
       }
     }
@@ -48,7 +48,7 @@ package struct TasksCommand: ClientCommand {
     } else {
       for line in TaskText.table(tasks) { try CommandOutput.printLine(line) }
     }
-    if ended.contains(where: \.isLeftUndone) { throw ExitCode.failure }
+    if ended.contains(where: \.endedIncomplete) { throw ExitCode.failure }
   }
 }
 
@@ -90,7 +90,7 @@ package struct ClusterDrain: ClientCommand {
     let task = try await withErrorPath(path) { try await client.drain(path, cancelling: self.cancel) }
     if self.cancel {
       let ended =
-        self.taskWaitFlags.wait ? try await self.taskWaitFlags.end(of: task, client, isQuiet: self.options.json) : task
+        self.taskWaitFlags.wait ? try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json) : task
       if self.options.json { try JSONOutput.print(TaskJSON(ended)) }
       return
     }
@@ -133,17 +133,17 @@ package struct TaskWaitFlags: ParsableArguments {
       return try CommandOutput.printLine(
         Terminal.escaped("\(path): \(what), in the background; see 'btrpc tasks \(ShellWord.quoted(task.path))'"))
     }
-    let ended = try await self.end(of: task, client, isQuiet: json)
+    let ended = try await self.waitForEnd(of: task, client, isQuiet: json)
     if json {
       try JSONOutput.print(report(TaskJSON(ended)))
     } else {
       try CommandOutput.printLine(TaskText.line(ended))
     }
-    if ended.isLeftUndone { throw ExitCode.failure }
+    if ended.endedIncomplete { throw ExitCode.failure }
   }
 
   /// Waits until a task has ended, and returns its final state.
-  func end(of task: BackgroundTask, _ client: Client, isQuiet: Bool) async throws -> BackgroundTask {
+  func waitForEnd(of task: BackgroundTask, _ client: Client, isQuiet: Bool) async throws -> BackgroundTask {
     let progress = TaskProgressLine(isQuiet: self.quiet || isQuiet)
     defer { progress.finish() }
     var (last, lastHeard, missCount) = (task, ContinuousClock.now, 0)
@@ -176,7 +176,7 @@ package struct TaskWaitFlags: ParsableArguments {
 
 extension BackgroundTask {
   /// Whether the task ended before all was done.
-  var isLeftUndone: Bool { self.state == .cancelled || self.problem != nil }
+  var endedIncomplete: Bool { self.state == .cancelled || self.problem != nil }
 }
 
 /// A task as printed by the commands.
@@ -217,8 +217,8 @@ package enum TaskText {
     let header = ["Task", "Path", "State", "Files", "Bytes", "Started", "Now"]
     let rows = tasks.map { task in
       [
-        task.kind.description, task.path, task.state.rawValue, self.part(task.inodesDone, task.inodesTotal) { "\($0)" },
-        self.part(task.bytesDone, task.bytesTotal, Format.size), Format.time(task.started), task.problem ?? task.step,
+        task.kind.description, task.path, task.state.rawValue, self.doneOfTotalText(task.inodesDone, task.inodesTotal) { "\($0)" },
+        self.doneOfTotalText(task.bytesDone, task.bytesTotal, Format.size), Format.time(task.started), task.problem ?? task.step,
       ].map(Terminal.escaped)
     }
     return Format.table([header] + rows, right: [3, 4])
@@ -231,15 +231,15 @@ package enum TaskText {
       "\(task.path): \(task.kind) \(task.state.rawValue), \(amount)" + (task.problem.map { ": \($0)" } ?? ""))
   }
 
-  private static func part(_ done: UInt64, _ total: UInt64, _ format: (UInt64) -> String) -> String {
+  private static func doneOfTotalText(_ done: UInt64, _ total: UInt64, _ format: (UInt64) -> String) -> String {
     total > done ? "\(format(done))/\(format(total))" : format(done)
   }
 
   /// Describes the progress of a running task.
   static func progress(_ task: BackgroundTask) -> String {
     let figures = [
-      self.part(task.inodesDone, task.inodesTotal) { "\($0)" } + " files",
-      self.part(task.bytesDone, task.bytesTotal, Format.size) + "B",
+      self.doneOfTotalText(task.inodesDone, task.inodesTotal) { "\($0)" } + " files",
+      self.doneOfTotalText(task.bytesDone, task.bytesTotal, Format.size) + "B",
     ]
     let note = task.problem ?? task.step
     return Terminal.escaped(

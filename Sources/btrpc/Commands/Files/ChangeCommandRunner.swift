@@ -14,13 +14,13 @@ final class ChangeCommandRunner: Sendable {
     var signal: Int32?
   }
 
-  private let words: [String]
+  private let commandLine: [String]
   private let group: pid_t
   private let state = Mutex(State())
 
   /// - Parameter group: the process group for the commands.
-  init(_ words: [String], in group: pid_t) {
-    self.words = words
+  init(_ commandLine: [String], in group: pid_t) {
+    self.commandLine = commandLine
     self.group = group
   }
 
@@ -97,7 +97,7 @@ final class ChangeCommandRunner: Sendable {
     defer { self.state.withLock { $0.running = nil } }
     var environment = ["BLOCKTREE_CHANGE": event.kind.rawValue, "BLOCKTREE_PATH": event.path]
     environment["BLOCKTREE_FORMER_PATH"] = event.formerPath ?? ""
-    let status = try await command.run(self.words, environment: environment)
+    let status = try await command.run(self.commandLine, environment: environment)
     // A cancelled command did not handle the change.
     try Task.checkCancellation()
     if let signal = self.state.withLock({ $0.signal }) { throw ExitCode(128 + signal) }

@@ -81,7 +81,7 @@ private final class NameCheckReport: Sendable {
   private struct State {
     var array = JSONArrayWriter()
     var nameCount = 0
-    var closedCount = 0
+    var inaccessibleCount = 0
     /// The number of findings by problem. Names that were removed do not count.
     var counts: [NameFinding.Problem: Int] = [:]
     var removedCount = 0
@@ -95,7 +95,7 @@ private final class NameCheckReport: Sendable {
   func countName() { self.state.withLock { $0.nameCount += 1 } }
 
   /// Counts a file or directory that the caller may not examine.
-  func countInaccessible() { self.state.withLock { $0.closedCount += 1 } }
+  func countInaccessible() { self.state.withLock { $0.inaccessibleCount += 1 } }
 
   func add(_ finding: NameFinding) throws {
     try self.state.withLock { state in
@@ -125,9 +125,9 @@ private final class NameCheckReport: Sendable {
         let names = "\(state.nameCount) \(state.nameCount == 1 ? "name" : "names") checked"
         try CommandOutput.printLine("\(names): \(parts.isEmpty ? "nothing is wrong" : parts.joined(separator: ", "))")
       }
-      if state.closedCount > 0 {
+      if state.inaccessibleCount > 0 {
         CommandOutput.flushQuietly()
-        let places = state.closedCount == 1 ? "1 path was" : "\(state.closedCount) paths were"
+        let places = state.inaccessibleCount == 1 ? "1 path was" : "\(state.inaccessibleCount) paths were"
         CommandOutput.printError("btrpc: \(places) skipped, as you may not list them; their owner can check them")
       }
       return state.counts.isEmpty

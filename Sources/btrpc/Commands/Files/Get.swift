@@ -129,7 +129,7 @@ package struct Get: ClientCommand {
     for (remote, local) in pairs {
       do {
         let info = try await withErrorPath(remote.text) {
-          try await client.downloadSealed(remote.text, toFile: local, arrival, progress: progress.forFile())
+          try await client.downloadSealed(remote.text, toFile: local, arrival, progress: progress.makeFileCallback())
         }
         progress.addFile()
         results.add(local: local, remote: remote.text, info)

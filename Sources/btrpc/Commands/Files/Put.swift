@@ -71,7 +71,7 @@ package struct Put: ClientCommand {
       defer { progress.finish() }
       let info = try await withErrorPath(destination.text, isNew: true) {
         try await client.upload(
-          fromDescriptor: 0, to: destination.text, mode: mode, progress: progress.forFile())
+          fromDescriptor: 0, to: destination.text, mode: mode, progress: progress.makeFileCallback())
       }
       results.add(local: "-", remote: destination.text, info)
     } else {
@@ -84,9 +84,9 @@ package struct Put: ClientCommand {
       try await copy.run(
         sources.map { source in
           if intoDirectory, let name = LocalPath.name(of: source) {
-            return UploadCopy.Pair(local: source, remote: destination.appending(name), isNamed: false)
+            return UploadCopy.Pair(local: source, remote: destination.appending(name), isDestinationExplicit: false)
           }
-          return UploadCopy.Pair(local: source, remote: destination, isNamed: true)
+          return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
         })
       results.printUncopiedProperties()
     }

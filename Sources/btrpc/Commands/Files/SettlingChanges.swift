@@ -30,8 +30,8 @@ package struct SettlingChanges: Sendable {
 
   private let quietTime: Duration
   private var items: [Item] = []
-  private var runningReport: Int?
-  private var lastReport = 0
+  private var runningReportNumber: Int?
+  private var lastReportNumber = 0
   /// The positions after reports, by number.
   private var positions: [Int: WatchPosition] = [:]
   private var hasEnded = false
@@ -41,14 +41,14 @@ package struct SettlingChanges: Sendable {
   var isFull: Bool { self.items.count >= Self.countMax }
 
   package mutating func add(_ report: WatchEvents, at now: Instant) {
-    let number = self.lastReport + 1
+    let number = self.lastReportNumber + 1
     for event in report.events where !self.merge(event, at: now) {
       let isSettling = event.type == .file && [.created, .changed].contains(event.kind) && self.quietTime > .zero
       let due = isSettling ? now + self.quietTime : now
       self.items.append(Item(event: event, report: number, due: due, isSettling: isSettling))
-      self.lastReport = number
+      self.lastReportNumber = number
     }
-    self.positions[self.lastReport] = report.position
+    self.positions[self.lastReportNumber] = report.position
   }
 
   /// Makes an event part of a change that waits. Returns false if it is a change of its own.
@@ -63,7 +63,7 @@ package struct SettlingChanges: Sendable {
       return true
     }
     // Earlier changes of the path come first.
-    for index in self.items.indices where self.items[index].isSettling && event.concerns(self.items[index].event) {
+    for index in self.items.indices where self.items[index].isSettling && event.affectsFileOf(self.items[index].event) {
       (self.items[index].isSettling, self.items[index].due) = (false, now)
     }
     return false
@@ -77,22 +77,22 @@ package struct SettlingChanges: Sendable {
       return self.items.map(\.due).min().map { .wait(until: $0) } ?? .nothing
     }
     let item = self.items.remove(at: index)
-    self.runningReport = item.report
+    self.runningReportNumber = item.report
     return .run(item.event)
   }
 
-  package mutating func finishRunning() { self.runningReport = nil }
+  package mutating func finishRunning() { self.runningReportNumber = nil }
 
   /// The position up to which the command has run for all changes. Nil if it is the same as in the last call.
   package mutating func takeFinishedPosition() -> WatchPosition? {
     var unfinished = Set(self.items.map(\.report))
-    if let runningReport { unfinished.insert(runningReport) }
+    if let runningReportNumber { unfinished.insert(runningReportNumber) }
     let first = unfinished.min() ?? .max
     let finished = self.positions.keys.filter { $0 < first }.max()
     defer {
       // Only the positions right before unfinished changes will be needed.
       self.positions = self.positions.filter { number, _ in
-        number > finished ?? -1 && (number == self.lastReport || unfinished.contains(number + 1))
+        number > finished ?? -1 && (number == self.lastReportNumber || unfinished.contains(number + 1))
       }
     }
     return finished.flatMap { self.positions[$0] }
@@ -103,7 +103,7 @@ extension WatchEvent {
   fileprivate func isSamePath(_ other: WatchEvent) -> Bool { self.path.utf8.elementsEqual(other.path.utf8) }
 
   /// Whether this is a change of the other event's file, or of a directory above it.
-  fileprivate func concerns(_ other: WatchEvent) -> Bool {
+  fileprivate func affectsFileOf(_ other: WatchEvent) -> Bool {
     [self.path, self.formerPath].contains { path in
       guard let path, other.path.utf8.starts(with: path.utf8) else { return false }
       let rest = other.path.utf8.dropFirst(path.utf8.count)

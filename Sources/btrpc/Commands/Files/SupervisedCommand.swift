@@ -15,7 +15,7 @@ final class SupervisedCommand: Sendable {
     /// The process id of the command; nil before its start.
     var command: pid_t?
     /// Whether a signal came before the start, so that the command must not be started.
-    var isRefused = false
+    var wasSignalledBeforeStart = false
     /// Whether the terminal has interrupted the command.
     var isInterrupted = false
     /// Whether the command itself has ended. Programs that it has started may still run.
@@ -51,7 +51,7 @@ final class SupervisedCommand: Sendable {
   /// - Returns: the exit status of the command; 128 plus the signal's number if a signal ended it.
   func run(_ command: [String], environment: [String: String]) async throws -> Int32 {
     let id = try self.state.withLock { state in
-      if state.isRefused { throw CancellationError() }
+      if state.wasSignalledBeforeStart { throw CancellationError() }
       let id = try self.start(command, environment)
       state.command = id
       return id
@@ -68,7 +68,7 @@ final class SupervisedCommand: Sendable {
   /// Starts a command with the input, output and terminal of this program.
   private func start(_ command: [String], _ environment: [String: String]) throws -> pid_t {
     var all = ProcessInfo.processInfo.environment.merging(environment) { _, new in new }
-    all[LockKeeper.variable] = nil
+    all[LockKeeper.markerEnvironmentVariable] = nil
     var arguments = command.map { LocalFile.withPath($0) { strdup($0) } }
     var variables = all.map { strdup("\($0.key)=\($0.value)") }
     defer { for text in arguments + variables { free(text) } }
@@ -120,7 +120,7 @@ final class SupervisedCommand: Sendable {
   /// - Returns: false if the command was not started, and will not be.
   func forward(_ signal: ReceivedSignal) -> Bool {
     let (wasStarted, hasEnded) = self.state.withLock { state in
-      if state.command == nil { state.isRefused = true }
+      if state.command == nil { state.wasSignalledBeforeStart = true }
       if signal.isFromKernel { state.isInterrupted = true }
       return (state.command != nil, state.hasEnded)
     }

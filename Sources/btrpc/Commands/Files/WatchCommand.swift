@@ -183,7 +183,7 @@ package struct WatchCommand: ClientCommand {
               try await runner.run(quietTime: quietTime) { handle in
                 try await state.client.watch(path, recursive: isRecursive, after: position, handle)
               } note: { position, hasRun in
-                try await state.note(position, hasRun: hasRun)
+                try await state.storePosition(position, hasRun: hasRun)
               }
             }
           }

@@ -8,7 +8,7 @@ internal import Trust
 /// lock on this file. It contains the position after the last change that was handled.
 final class WatchState: Sendable {
   /// How often to store the position while nothing changes. Each write costs a commit in the domain.
-  private static let idleInterval = Duration.seconds(300)
+  private static let idleWriteInterval = Duration.seconds(300)
 
   let client: Client
   let path: String
@@ -40,8 +40,8 @@ final class WatchState: Sendable {
   /// Stores the position after changes that were handled.
   ///
   /// - Parameter hasRun: whether the command has run since the last call.
-  func note(_ position: WatchPosition, hasRun: Bool) async throws {
-    if !hasRun, let last = self.lastWrite.withLock({ $0 }), .now - last < Self.idleInterval { return }
+  func storePosition(_ position: WatchPosition, hasRun: Bool) async throws {
+    if !hasRun, let last = self.lastWrite.withLock({ $0 }), .now - last < Self.idleWriteInterval { return }
     // Write in place, because replacing the file would lose the lock. All positions have the same length.
     try await self.client.writeBytes(Array("\(position)\n".utf8), to: self.path, .at(offset: 0))
     self.lastWrite.withLock { $0 = .now }

@@ -11,7 +11,7 @@ internal import Signals
 /// The second process runs the same command in a new session, and recognises its role by an environment variable. Until
 /// the mount is ready, it prints its errors where the first process does.
 enum BackgroundMount {
-  private static let variable = "BLOCKTREE_MOUNT_IN_BACKGROUND"
+  private static let markerEnvironmentVariable = "BLOCKTREE_MOUNT_IN_BACKGROUND"
 
   /// The second process's connection to the first one.
   struct Parent {
@@ -32,7 +32,7 @@ enum BackgroundMount {
   }
 
   /// Whether this is the second process.
-  static var isBackgroundProcess: Bool { getenv(self.variable) != nil }
+  static var isBackgroundProcess: Bool { getenv(self.markerEnvironmentVariable) != nil }
 
   /// In the second process, leaves the terminal of the first, so that Ctrl-C and the terminal's end do not affect it.
   ///
@@ -75,7 +75,7 @@ enum BackgroundMount {
     defer { posix_spawn_file_actions_destroy(&actions) }
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
-    let all = ProcessInfo.processInfo.environment.merging([self.variable: "1"]) { _, new in new }
+    let all = ProcessInfo.processInfo.environment.merging([self.markerEnvironmentVariable: "1"]) { _, new in new }
     var variables = all.map { strdup("\($0.key)=\($0.value)") } + [nil]
     defer { for variable in variables { free(variable) } }
     var pid: pid_t = 0

@@ -8,7 +8,7 @@ internal import Trust
 
 /// The copies that `btrpc mount --keep` makes of a directory's files on this machine, for one principal.
 struct KeptFiles: Sendable {
-  static let standardGibibytes = 50
+  static let defaultSizeLimitGibibytes = 50
   static let allowedGibibytes = 1...(1 << 20)
 
   /// How long to wait for the process of a folder that was unmounted. Without a connection, closing its files takes

@@ -103,7 +103,7 @@ package struct MountCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "With --keep: use at most this much of the disk (default: \(KeptFiles.standardGibibytes)).",
+      "With --keep: use at most this much of the disk (default: \(KeptFiles.defaultSizeLimitGibibytes)).",
       valueName: "gibibytes"))
   var keepSize: Int?
 
@@ -261,7 +261,7 @@ package struct MountCommand: AsyncParsableCommand {
     let kept =
       self.keepsFiles
       ? try await KeptFiles(path, in: profile).open(
-        gibibytes: self.keepSize ?? KeptFiles.standardGibibytes, at: mountFolder) : nil
+        gibibytes: self.keepSize ?? KeptFiles.defaultSizeLimitGibibytes, at: mountFolder) : nil
     // Test the connection first, so that the user learns at once if no process can be reached.
     try await withClient(profile, configuration: configuration) { client in
       try await withErrorPath(path.text) {

@@ -45,7 +45,7 @@ package struct CredentialTerms: ParsableArguments {
   var lifetime: Duration? { self.days.map { .seconds($0 * 86_400) } }
 
   /// Runs `body`, which issues a credential. Its errors are reported for this path.
-  func issuing<Result>(at path: RemotePath, _ body: () async throws -> Result) async throws -> Result {
+  func withIssueErrorContext<Result>(at path: RemotePath, _ body: () async throws -> Result) async throws -> Result {
     do {
       return try await body()
     } catch let error as BlocktreeError where error.reason == .alreadyExists && !self.replace {
@@ -101,7 +101,7 @@ package struct IssueOptions: ParsableArguments {
 
   func issue(_ kind: CredentialKind, at path: RemotePath, request: String, _ client: Client) async throws -> JoinPackage
   {
-    try await self.terms.issuing(at: path) {
+    try await self.terms.withIssueErrorContext(at: path) {
       try await client.issueCredential(
         kind, at: path.text, request: request, lifetime: self.terms.lifetime, replaces: self.terms.replace,
         refusesFormerPath: !self.terms.replace)

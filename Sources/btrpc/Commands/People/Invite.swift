@@ -53,7 +53,7 @@ package struct InviteOptions: ParsableArguments {
       replaces: self.terms.replace)
     try self.terms.requireOwnKeyUnchanged(at: path, client)
     let (minutes, via) = (self.minutes, self.via)
-    let package = try await self.terms.issuing(at: path) {
+    let package = try await self.terms.withIssueErrorContext(at: path) {
       try await client.invite(terms) { invitation in
         guard let address = via ?? invitation.meetingPointAddresses.first else {
           throw CommandFailure("\(invitation.meetingPoint) has not published an address; name one with --via")

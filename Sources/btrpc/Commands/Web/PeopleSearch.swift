@@ -19,7 +19,7 @@ package struct PeopleSearch: Sendable {
     var path: RemotePath
     var info: FileInfo?
     var parent: FileInfo?
-    var below: [(RemotePath, FileInfo?)] = []
+    var subdirectories: [(RemotePath, FileInfo?)] = []
     var credentials: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
   }
 
@@ -58,7 +58,7 @@ package struct PeopleSearch: Sendable {
         guard running > 0, let (index, directory) = await group.next() else { break }
         running -= 1
         looked[index] = directory
-        queue += directory.below.prefix(max(0, Self.directoryCountMax + 1 - queue.count)).map {
+        queue += directory.subdirectories.prefix(max(0, Self.directoryCountMax + 1 - queue.count)).map {
           ($0.0, $0.1, directory.info)
         }
       }
@@ -71,7 +71,7 @@ package struct PeopleSearch: Sendable {
     do {
       for try await entry in self.client.list(path.text, includesInfo: true) {
         let place = path.appending(entry.name)
-        if entry.type == .directory { looked.below.append((place, entry.info)) }
+        if entry.type == .directory { looked.subdirectories.append((place, entry.info)) }
         if entry.type == .credential { looked.credentials.append((place, entry.id)) }
       }
     } catch {

@@ -7,7 +7,7 @@ private import Trust
 
 /// Calls with much data of open files. Only a few run at a time for each process, so that too many do not share a slow
 /// connection. If possible, they use a separate connection, so that small calls need not wait.
-final class LargeCalls: Sendable {
+final class LargeCallScheduler: Sendable {
   enum Direction {
     case sending
     case receiving
@@ -15,8 +15,8 @@ final class LargeCalls: Sendable {
 
   private struct ConnectionState {
     let connection: NodeConnection
-    let sending = CallGate(countMax: LargeCalls.callsPerDirectionMax)
-    let receiving = CallGate(countMax: LargeCalls.callsPerDirectionMax)
+    let sending = CallGate(countMax: LargeCallScheduler.callsPerDirectionMax)
+    let receiving = CallGate(countMax: LargeCallScheduler.callsPerDirectionMax)
     /// Whether a separate connection was requested. Reset when that connection closes, if it was open for a while. Not
     /// reset after a failed attempt, so that not every large call repeats it.
     var hasRequestedCompanion = false
@@ -48,15 +48,15 @@ final class LargeCalls: Sendable {
 
   /// Makes a call to the process at the other end of a connection.
   ///
-  /// - Parameter isApart: whether to use a separate connection.
+  /// - Parameter usesCompanion: whether to use a separate connection.
   func perform<Answer: Sendable>(
-    _ direction: Direction, over connection: NodeConnection, isApart: Bool, _ options: CallOptions,
+    _ direction: Direction, over connection: NodeConnection, usesCompanion: Bool, _ options: CallOptions,
     _ call: @escaping @Sendable (NodeConnection, CallOptions) async throws -> Answer
   ) async throws -> Answer {
-    let (gate, needsCompanion) = self.gate(direction, of: connection, isApart: isApart)
+    let (gate, needsCompanion) = self.gate(direction, of: connection, usesCompanion: usesCompanion)
     if needsCompanion { self.companionRequestContinuation.yield(connection) }
     // Use the main connection until the separate one is open.
-    func currentConnection() -> NodeConnection { (isApart ? connection.largeTransferConnection : nil) ?? connection }
+    func currentConnection() -> NodeConnection { (usesCompanion ? connection.largeTransferConnection : nil) ?? connection }
     try await self.waitForTurn(gate, of: currentConnection())
     defer { gate.leave() }
     let used = currentConnection()
@@ -75,13 +75,13 @@ final class LargeCalls: Sendable {
   }
 
   private func gate(
-    _ direction: Direction, of connection: NodeConnection, isApart: Bool
+    _ direction: Direction, of connection: NodeConnection, usesCompanion: Bool
   ) -> (CallGate, needsCompanion: Bool) {
     self.connectionStates.withLock { places in
       let id = ObjectIdentifier(connection)
       if places[id] == nil { places = places.filter { $0.value.connection.isUsable } }
       var place = places[id] ?? ConnectionState(connection: connection)
-      let needsCompanion = isApart && !place.hasRequestedCompanion
+      let needsCompanion = usesCompanion && !place.hasRequestedCompanion
       if needsCompanion { place.hasRequestedCompanion = true }
       places[id] = place
       return (direction == .sending ? place.sending : place.receiving, needsCompanion)
