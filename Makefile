@@ -148,6 +148,12 @@ bench-mount: ## Builds for release, and measures a mounted directory beside a fo
 	$(build-shipped) btbench btnode btrpc
 	$(SHIPPED)/btbench mount --json .build/bench-mount.json $(BENCH_OPTIONS)
 
+.PHONY: bench-safeguards
+bench-safeguards: ## Builds for release, and measures former versions, limits on space, and one file out of a backup.
+	@scripts/install-packages $(SHIPPED_PACKAGES)
+	$(build-shipped) btbench btnode btrpc
+	$(SHIPPED)/btbench safeguards --json .build/bench-safeguards.json $(BENCH_OPTIONS)
+
 .PHONY: bench-table
 bench-table: ## Joins what bench-cluster, bench-messages and bench have measured into one table, in Markdown.
 	@$(SHIPPED)/btbench table $(wildcard .build/bench-cluster.json .build/bench-relay.json .build/bench.json)

@@ -14,7 +14,7 @@ struct BTBench: AsyncParsableCommand {
     subcommands: [
       NodeCommand.self, ClusterCommand.self, ClusterLoadCommand.self, ReadsCommand.self, RoutesCommand.self,
       ActorMessagesCommand.self, RelayCommand.self, MessageEchoCommand.self, MountBenchCommand.self, TableCommand.self,
-      BusyCoreCommand.self,
+      SafeguardsCommand.self, BusyCoreCommand.self,
     ],
     defaultSubcommand: NodeCommand.self)
 

@@ -82,7 +82,7 @@ struct FileLoads: Sendable {
   }
 
   /// Runs `body` for each small file, and returns files per second.
-  private func measureFileRate(_ body: @escaping @Sendable (Int) async throws -> Void) async throws -> Double {
+  func measureFileRate(_ body: @escaping @Sendable (Int) async throws -> Void) async throws -> Double {
     let next = Atomic(0)
     let count = self.scale.fileCount
     return try await self.client.onEventLoop {

@@ -63,6 +63,19 @@ struct BenchCommandTests {
     try scratch.expectNothingLeft()
   }
 
+  @Test("the benchmark measures former versions, limits on space and a file out of a backup")
+  func safeguards() async throws {
+    let scratch = try Scratch()
+    let results = try Scratch()
+    let json = "\(results.path)/report.json"
+    try await Program.succeed("btbench", ["safeguards", "--quick", "--dir", scratch.path, "--json", json])
+    let report = try JSONDecoder().decode(Report.self, from: Data(contentsOf: URL(filePath: json)))
+    let names = ["backup.get", "create.plain", "create.quota", "replace.plain", "replace.versions"]
+    #expect(report.figures.map(\.name).sorted() == names)
+    #expect(report.figures.allSatisfy { $0.median > 0 && $0.median.isFinite }, "\(report)")
+    try scratch.expectNothingLeft()
+  }
+
   @Test("'btbench table' joins the reports of several benchmarks into one table, with all failures")
   func table() async throws {
     let results = try Scratch()

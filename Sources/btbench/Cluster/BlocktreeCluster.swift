@@ -126,6 +126,12 @@ struct BlocktreeCluster: MeasuredCluster {
     }
   }
 
+  /// Runs a command of `btrpc` as the owner, and returns the lines that it printed.
+  @discardableResult
+  func btrpc(_ arguments: String...) async throws -> [String] {
+    try await ExternalProgram.run(self.programs.btrpcPath, ["--profile", self.ownerProfile] + arguments, log: self.log)
+  }
+
   /// Removes the store of a stopped member, to simulate the loss of its disk.
   func removeStore(of member: Int) throws {
     try FileManager.default.removeItem(atPath: "\(self.nodeDirectory(member))/generation-1")

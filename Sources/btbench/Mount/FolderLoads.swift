@@ -34,7 +34,7 @@ struct FolderLoads: Sendable {
 
   /// Reads the file from start to end; in MB/s.
   func measureReadMegabyteRate() throws -> Double {
-    try self.dropLargeFileFromCache()
+    try Self.dropFromPageCache(self.largeFilePath)
     var piece = [UInt8](repeating: 0, count: Self.pieceByteCount)
     let expected = PseudorandomData.bytes(Self.pieceByteCount)
     let start = ContinuousClock.now
@@ -49,7 +49,7 @@ struct FolderLoads: Sendable {
 
   /// Reads 4 KiB at random positions of the file; in reads per second.
   func measureRandomReadRate() throws -> Double {
-    try self.dropLargeFileFromCache()
+    try Self.dropFromPageCache(self.largeFilePath)
     var block = [UInt8](repeating: 0, count: Self.smallByteCount)
     let blockCount = self.pieceCount * Self.pieceByteCount / block.count
     let file = try Self.openFile(self.largeFilePath, O_RDONLY)
@@ -64,13 +64,6 @@ struct FolderLoads: Sendable {
       count += 1
     } while deadline > .now
     return ConcurrentLoad.rate(count, since: start)
-  }
-
-  /// Removes the file from the system's page cache.
-  private func dropLargeFileFromCache() throws {
-    let file = try Self.openFile(self.largeFilePath, O_RDONLY)
-    defer { close(file) }
-    try Self.adviseKernel(file, POSIX_FADV_DONTNEED, self.largeFilePath)
   }
 
   // MARK: Small files
@@ -104,6 +97,13 @@ struct FolderLoads: Sendable {
   }
 
   // MARK: Calls
+
+  /// Removes the content of a file from the page cache, as far as it is on the disk.
+  static func dropFromPageCache(_ path: String) throws {
+    let file = try Self.openFile(path, O_RDONLY)
+    defer { close(file) }
+    try Self.adviseKernel(file, POSIX_FADV_DONTNEED, path)
+  }
 
   private static func requireZero(_ result: Int32, _ call: String, _ path: String) throws {
     guard result == 0 else { throw BenchFailure("\(call) \(path): \(String(cString: strerror(errno)))") }
