@@ -103,13 +103,15 @@ let package = Package(
       name: "BlocktreeSchema", dependencies: [.grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
       swiftSettings: strict, plugins: ["SchemaPlugin"]),
     tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .protobuf]),
-    module("Trust", [.crypto, .x509, .asn1]),
+    // Uses the BoringSSL within swift-crypto.
+    .target(name: "CSymmetric", dependencies: [.crypto]),
+    module("Trust", ["CSymmetric", .crypto, .x509, .asn1]),
     module("Routes", ["Trust"]),
     tests("RoutesTests", ["Routes", "TestDomains", "TestSupport", "Trust"]),
     // Simulates a domain of many processes in virtual time, for tests of discovery and for the benchmark.
     module("DiscoverySimulation", ["Routes", "Trust"], path: "Tests/DiscoverySimulation"),
     tests("DiscoverySimulationTests", ["DiscoverySimulation", "Routes", "TestSupport"]),
-    module("Inodes", ["BlocktreeSchema", "Trust", .crypto, .protobuf]),
+    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .protobuf]),
     module("Replication", ["Raft", "SectorStore"]),
     tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "TestSupport"]),
     module(
@@ -332,7 +334,7 @@ let package = Package(
       "TransportTests",
       [
         "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore,
-        .nioEmbedded, .nioPosix, .nioSSL, .nioTLS,
+        .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
       ]),
   ]
 )

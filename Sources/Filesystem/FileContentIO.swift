@@ -113,7 +113,8 @@ struct FileContentIO: Sendable {
     _ blocks: BlockContents, leaves: [Leaf], range: Range<UInt64>, sectorSize: Int, cipher: SectorCipher
   ) throws(IntegrityError) -> [UInt8] {
     var plain: [UInt8] = []
-    plain.reserveCapacity(range.count)
+    // Sectors are decrypted in place, also those of which only a part is read.
+    plain.reserveCapacity(leaves.count * sectorSize)
     let size = UInt64(sectorSize)
     for (leaf, index) in zip(leaves, range.lowerBound / size..<UInt64.max) {
       let start = index * size

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import CSymmetric
 internal import Crypto
-package import Foundation
 package import Trust
 
 /// The key of a file or directory for one epoch: 32 random bytes. Only principals with a readcap for the inode, or for
@@ -99,57 +99,86 @@ package struct SectorCipher: Sendable {
     let count = (plain.count + sectorSize - 1) / sectorSize
     var sealed: [UInt8] = []
     sealed.reserveCapacity(count * sectorSize)
+    sealed.append(contentsOf: plain)
+    sealed.append(contentsOf: repeatElement(0, count: count * sectorSize - plain.count))
+    let nonces = Self.randomBytes(count * Leaf.nonceByteCount)
+    var tag = [UInt8](repeating: 0, count: Leaf.tagByteCount)
     var leaves: [Leaf] = []
     leaves.reserveCapacity(count)
-    var digests: [Digest32] = []
-    digests.reserveCapacity(count)
-    do {
-      for number in 0..<count {
-        let from = plain.startIndex + number * sectorSize
-        let part = plain[from..<min(from + sectorSize, plain.endIndex)]
-        let associated = self.associatedData(start + UInt64(number), self.key.epoch)
-        let box: AES.GCM.SealedBox
-        if part.count == sectorSize {
-          box = try AES.GCM.seal(part, using: self.key.symmetricKey, authenticating: associated)
-        } else {
-          let filled = Array(part) + [UInt8](repeating: 0, count: sectorSize - part.count)
-          box = try AES.GCM.seal(filled, using: self.key.symmetricKey, authenticating: associated)
+    for number in 0..<count {
+      let leaf = sealed.withUnsafeMutableBytes { sealed in
+        nonces[number * Leaf.nonceByteCount..<(number + 1) * Leaf.nonceByteCount].withUnsafeBytes { nonce in
+          tag.withUnsafeMutableBytes { tag -> Leaf? in
+            let sector = UnsafeMutableRawBufferPointer(
+              rebasing: sealed[number * sectorSize..<(number + 1) * sectorSize])
+            guard self.encrypt(sector, at: start + UInt64(number), nonce: nonce, tag: tag) else { return nil }
+            return Leaf(
+              epoch: self.key.epoch, nonce: nonce, tag: UnsafeRawBufferPointer(tag),
+              digest: Digest32(hashing: UnsafeRawBufferPointer(sector)))
+          }
         }
-        let ciphertext = box.ciphertext
-        let digest = ciphertext.withUnsafeBytes { bytes in
-          sealed.append(contentsOf: bytes)
-          return Digest32(sha256: bytes)
-        }
-        let leaf = box.nonce.withUnsafeBytes { nonce in
-          box.tag.withUnsafeBytes { Leaf(epoch: self.key.epoch, nonce: nonce, tag: $0, digest: digest) }
-        }
-        guard let leaf else { throw IntegrityError.malformed }
-        leaves.append(leaf)
-        digests.append(digest)
       }
-    } catch {
-      throw .malformed
+      guard let leaf else { throw .malformed }
+      leaves.append(leaf)
     }
-    return (leaves, SealedSectors(start: start, bytes: sealed, digests: digests))
+    return (leaves, SealedSectors(start: start, bytes: sealed, digests: leaves.map { $0.digest }))
   }
 
-  /// Opens one sector, and appends a range of its bytes to `plain`.
+  /// Opens one sector, and appends a range of its bytes to `plain`. After an error, `plain` is unchanged.
   ///
   /// - Throws: `sectorMismatch` if the bytes were changed since they were sealed, or the key is unknown.
   package func open(
-    _ sealed: some DataProtocol, leaf: Leaf, at index: UInt64, range: Range<Int>, into plain: inout [UInt8]
+    _ sealed: some Collection<UInt8>, leaf: Leaf, at index: UInt64, range: Range<Int>, into plain: inout [UInt8]
   ) throws(IntegrityError) {
-    guard let key = self.keysByEpoch[leaf.epoch] else { throw .sectorMismatch(index: index) }
-    do {
-      let nonce = try leaf.withNonce { try AES.GCM.Nonce(data: $0) }
-      let box = try leaf.withTag { try AES.GCM.SealedBox(nonce: nonce, ciphertext: sealed, tag: $0) }
-      let opened = try AES.GCM.open(
-        box, using: key.symmetricKey, authenticating: self.associatedData(index, key.epoch))
-      guard range.lowerBound >= 0, range.upperBound <= opened.count else { throw IntegrityError.outOfRange }
-      opened.withUnsafeBytes { plain.append(contentsOf: $0[range]) }
-    } catch {
+    guard let key = self.keysByEpoch[leaf.epoch], range.lowerBound >= 0, range.upperBound <= sealed.count else {
       throw .sectorMismatch(index: index)
     }
+    let start = plain.count
+    plain.append(contentsOf: sealed)
+    let isAuthentic = plain.withUnsafeMutableBytes { bytes in
+      leaf.withNonce { nonce in
+        leaf.withTag { self.decrypt(.init(rebasing: bytes[start...]), at: index, key: key, nonce: nonce, tag: $0) }
+      }
+    }
+    guard isAuthentic else {
+      plain.removeSubrange(start...)
+      throw .sectorMismatch(index: index)
+    }
+    guard range.count < sealed.count else { return }
+    plain.removeSubrange((start + range.upperBound)...)
+    plain.removeSubrange(start..<start + range.lowerBound)
+  }
+
+  /// Encrypts bytes in place with the newest key, and fills `tag`. Returns false if that fails.
+  private func encrypt(
+    _ bytes: UnsafeMutableRawBufferPointer, at index: UInt64, nonce: UnsafeRawBufferPointer,
+    tag: UnsafeMutableRawBufferPointer
+  ) -> Bool {
+    let associated = self.associatedData(index, self.key.epoch)
+    return self.key.symmetricKey.withUnsafeBytes {
+      blocktree_aes_gcm_seal(
+        $0.baseAddress, nonce.baseAddress, associated, UInt(associated.count), bytes.baseAddress, UInt(bytes.count),
+        tag.baseAddress)
+    }
+  }
+
+  /// Decrypts bytes in place. Returns false if they are not authentic.
+  private func decrypt(
+    _ bytes: UnsafeMutableRawBufferPointer, at index: UInt64, key: FileKey, nonce: UnsafeRawBufferPointer,
+    tag: UnsafeRawBufferPointer
+  ) -> Bool {
+    let associated = self.associatedData(index, key.epoch)
+    return key.symmetricKey.withUnsafeBytes {
+      blocktree_aes_gcm_open(
+        $0.baseAddress, nonce.baseAddress, associated, UInt(associated.count), bytes.baseAddress, UInt(bytes.count),
+        tag.baseAddress)
+    }
+  }
+
+  private static func randomBytes(_ count: Int) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: count)
+    blocktree_random_bytes(&bytes, UInt(count))
+    return bytes
   }
 
   private func associatedData(_ index: UInt64, _ epoch: UInt32) -> [UInt8] {
@@ -169,27 +198,29 @@ package struct SectorCipher: Sendable {
 
   /// Seals a small value for a record: nonce (12 bytes), tag (16), ciphertext.
   package func seal(_ plain: [UInt8], as field: SealedField) throws(IntegrityError) -> [UInt8] {
-    do {
+    var sealed = Self.randomBytes(Leaf.nonceByteCount) + [UInt8](repeating: 0, count: Leaf.tagByteCount) + plain
+    let isSealed = sealed.withUnsafeMutableBytes {
       // No sector has an index this high, so these values never collide with sectors.
-      let box = try AES.GCM.seal(
-        plain, using: self.key.symmetricKey, authenticating: self.associatedData(field.rawValue, self.key.epoch))
-      return Array(box.nonce) + Array(box.tag) + Array(box.ciphertext)
-    } catch {
-      throw .malformed
+      self.encrypt(
+        .init(rebasing: $0[28...]), at: field.rawValue, nonce: .init(rebasing: $0[..<12]),
+        tag: .init(rebasing: $0[12..<28]))
     }
+    guard isSealed else { throw .malformed }
+    return sealed
   }
 
   /// Opens a value sealed by `seal(_:as:)`.
   package func open(_ sealed: [UInt8], as field: SealedField) throws(IntegrityError) -> [UInt8] {
     guard sealed.count >= 28 else { throw .malformed }
-    do {
-      let box = try AES.GCM.SealedBox(
-        nonce: AES.GCM.Nonce(data: sealed[0..<12]), ciphertext: sealed[28...], tag: sealed[12..<28])
-      let opened = try AES.GCM.open(
-        box, using: self.key.symmetricKey, authenticating: self.associatedData(field.rawValue, self.key.epoch))
-      return Array(opened)
-    } catch {
-      throw .malformed
+    var plain = Array(sealed[28...])
+    let isAuthentic = sealed.withUnsafeBytes { head in
+      plain.withUnsafeMutableBytes {
+        self.decrypt(
+          $0, at: field.rawValue, key: self.key, nonce: .init(rebasing: head[..<12]),
+          tag: .init(rebasing: head[12..<28]))
+      }
     }
+    guard isAuthentic else { throw .malformed }
+    return plain
   }
 }

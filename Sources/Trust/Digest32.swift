@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import CSymmetric
 package import Crypto
 
 /// A SHA-256 digest or another 32-byte identifier, as a fixed-size value without a heap allocation.
@@ -14,9 +15,17 @@ package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible
 
   /// The SHA-256 of `bytes`.
   package init(sha256 bytes: some Collection<UInt8>) {
-    var hasher = SHA256()
-    hasher.update(bytes)
-    self.init(hasher.finalize())
+    let direct = bytes.withContiguousStorageIfAvailable { Self(hashing: UnsafeRawBufferPointer($0)) }
+    self = direct ?? Array(bytes).withUnsafeBytes { Self(hashing: $0) }
+  }
+
+  /// The SHA-256 of a buffer.
+  package init(hashing buffer: UnsafeRawBufferPointer) {
+    var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
+    self = withUnsafeMutableBytes(of: &words) { digest in
+      blocktree_sha256(buffer.baseAddress, UInt(buffer.count), digest.baseAddress)
+      return Self(reading: UnsafeRawBufferPointer(digest))
+    }
   }
 
   package init(_ digest: SHA256.Digest) {
@@ -76,16 +85,5 @@ package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible
 
   package static func < (left: Self, right: Self) -> Bool {
     (left.a, left.b, left.c, left.d) < (right.a, right.b, right.c, right.d)
-  }
-}
-
-extension SHA256 {
-  mutating func update(_ bytes: some Collection<UInt8>) {
-    let done: Void? = bytes.withContiguousStorageIfAvailable { self.update(bufferPointer: UnsafeRawBufferPointer($0)) }
-    if done == nil { self.update(data: Array(bytes)) }
-  }
-
-  mutating func update(_ digest: Digest32) {
-    digest.withUnsafeBytes { self.update(bufferPointer: $0) }
   }
 }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Crypto
-
 /// The Merkle tree of RFC 6962, 2.1, with SHA-256, over digests as leaves.
 ///
 /// It is built level by level: neighbours are joined, and an odd node at the end moves up unchanged. This gives the
@@ -69,18 +67,21 @@ struct MerkleTree {
   }
 
   // Leaves and nodes are hashed with different prefixes, so that a node cannot pass as a leaf.
-  static func leafHash(_ leaf: Digest32) -> Digest32 {
-    var hasher = SHA256()
-    hasher.update(data: [0 as UInt8])
-    hasher.update(leaf)
-    return Digest32(hasher.finalize())
-  }
+  static func leafHash(_ leaf: Digest32) -> Digest32 { self.hash(prefix: 0, leaf, nil) }
 
-  static func nodeHash(_ left: Digest32, _ right: Digest32) -> Digest32 {
-    var hasher = SHA256()
-    hasher.update(data: [1 as UInt8])
-    hasher.update(left)
-    hasher.update(right)
-    return Digest32(hasher.finalize())
+  static func nodeHash(_ left: Digest32, _ right: Digest32) -> Digest32 { self.hash(prefix: 1, left, right) }
+
+  private static func hash(prefix: UInt8, _ first: Digest32, _ second: Digest32?) -> Digest32 {
+    withUnsafeTemporaryAllocation(byteCount: 1 + 2 * Digest32.byteCount, alignment: 1) { buffer in
+      buffer[0] = prefix
+      var end = 1
+      func append(_ digest: Digest32) {
+        digest.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: buffer[end...]).copyMemory(from: $0) }
+        end += Digest32.byteCount
+      }
+      append(first)
+      if let second { append(second) }
+      return Digest32(hashing: UnsafeRawBufferPointer(rebasing: buffer[..<end]))
+    }
   }
 }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Crypto
+import Foundation
 import Inodes
 import TestSupport
 import Testing
@@ -41,6 +43,49 @@ struct SectorCipherTests {
     #expect(part == Array(plain[100..<200]))
     // Sealing the same data twice gives different bytes.
     #expect(try self.cipher.seal(plain[...], from: 5, sectorSize: 4_096).run.ciphertext != run.ciphertext)
+  }
+
+  @Test("Sealed bytes are AES-256-GCM as swift-crypto computes it, each with a nonce of its own")
+  func standardCipher() throws {
+    var generator = SeededRandom(seed: 2)
+    let key = SymmetricKey(data: self.key.bytes)
+    func associated(_ index: UInt64) -> [UInt8] {
+      self.contentID + withUnsafeBytes(of: index.bigEndian) { Array($0) } + [0, 0, 0, 1]
+    }
+    let plain = generator.bytes(8 * 4_096)
+    let (leaves, run) = try self.cipher.seal(plain[...], from: 0, sectorSize: 4_096)
+    var nonces: Set<[UInt8]> = []
+    for (number, leaf) in leaves.enumerated() {
+      var encoded = [UInt8](repeating: 0, count: Leaf.byteCount)
+      leaf.encode(into: &encoded, at: 0)
+      let range = number * 4_096..<(number + 1) * 4_096
+      let box = try AES.GCM.seal(
+        plain[range], using: key, nonce: .init(data: encoded[4..<16]), authenticating: associated(UInt64(number)))
+      #expect(Array(box.ciphertext) == Array(run.ciphertext[range]))
+      #expect(Array(box.tag) == Array(encoded[16..<32]))
+      #expect(leaf.digest.bytes == Array(SHA256.hash(data: box.ciphertext)))
+      nonces.insert(Array(encoded[4..<16]))
+    }
+    #expect(nonces.count == leaves.count)
+    for count in [0, 1, 15, 16, 17, 1_000] {
+      let (value, field) = (generator.bytes(count), SectorCipher.SealedField.inlineContent)
+      let sealed = try self.cipher.seal(value, as: field)
+      let box = try AES.GCM.seal(
+        value, using: key, nonce: .init(data: sealed[..<12]), authenticating: associated(field.rawValue))
+      #expect(Array(sealed[12...]) == Array(box.tag) + Array(box.ciphertext))
+      #expect(try self.cipher.open(sealed, as: field) == value)
+    }
+  }
+
+  @Test("A sector that does not open adds nothing to the bytes that were read before")
+  func failedOpening() throws {
+    let (leaves, run) = try self.cipher.seal([1, 2, 3], from: 0, sectorSize: 4_096)
+    var plain: [UInt8] = [7]
+    #expect(throws: IntegrityError.sectorMismatch(index: 1)) {
+      try self.cipher.open(run.ciphertext, leaf: leaves[0], at: 1, range: 0..<3, into: &plain)
+    }
+    try self.cipher.open(run.ciphertext, leaf: leaves[0], at: 0, range: 1..<3, into: &plain)
+    #expect(plain == [7, 2, 3])
   }
 
   @Test("A sector does not open at another position, for another file, epoch or key, or with a changed bit")
