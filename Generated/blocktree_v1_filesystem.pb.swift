@@ -2591,8 +2591,8 @@ public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
   /// only changes from now on.
   public var position: Data = Data()
 
-  /// If set, the call ends after the first message with events, or after this many milliseconds, at most 60,000. For
-  /// programs that cannot keep a call open.
+  /// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
+  /// most 60,000. For programs that cannot keep a call open.
   public var waitMs: UInt32 = 0
 
   /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`. Set this if the

@@ -279,6 +279,13 @@ struct WatchTests {
       try await RunningWatch.with(scene.rootFilesystem, .init(path("/"), isRecursive: true)) { watch in
         #expect(watch.events == ["unwatched /site"])
       }
+      // A client that polls must wait for a change there, too.
+      let (root, poll) = (scene.rootFilesystem, Duration.seconds(3_600))
+      try await RunningWatch.with(root, .init(path("/"), isRecursive: true, wait: poll)) { watch in
+        try await root.put("/file", [1])
+        try await eventually("The watch ends.") { watch.result != nil }
+        #expect(watch.events == ["unwatched /site", "created /file"])
+      }
     }
   }
 

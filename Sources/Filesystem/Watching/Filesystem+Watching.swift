@@ -12,7 +12,7 @@ extension Filesystem {
     package var isRecursive: Bool
     /// The position to continue after; empty to begin with the present state.
     package var position: [UInt8]
-    /// The watch ends after the first report with events, or after this time. Nil to watch until the task is cancelled.
+    /// The watch ends after the first report of a change, or after this time. Nil to watch until the task is cancelled.
     package var wait: Duration?
 
     package init(_ path: TreePath, isRecursive: Bool = false, after position: [UInt8] = [], wait: Duration? = nil) {
@@ -63,7 +63,9 @@ extension Filesystem {
             for part in next.split(after: watch.reportedPosition) { try await report(part) }
             watch.reportedPosition = next.position
           }
-          if watch.hasEnded || next?.events.isEmpty == false && deadline != nil { return }
+          // Each watch above a delegated directory begins with `unwatched`, which is not a change.
+          let hasChanges = next?.events.contains { $0.kind != .unwatched } ?? false
+          if watch.hasEnded || hasChanges && deadline != nil { return }
           if let deadline, deadline <= .now { return }
           // Leave time for other calls. Changes during the pause are reported together.
           if pause >= WatchLimits.pauseMin { try await Task.sleep(for: min(pause, WatchLimits.pauseMax)) }
@@ -284,7 +286,8 @@ private struct Watch {
       if !events.isEmpty { return self.report(events) }
     }
     let events = try await self.events(for: changes)
-    let isDue = self.filesystem.now() - self.lastReportTime >= WatchLimits.idlePositionReportInterval && !batch.changes.isEmpty
+    let isDue =
+      self.filesystem.now() - self.lastReportTime >= WatchLimits.idlePositionReportInterval && !batch.changes.isEmpty
     return events.isEmpty && !isDue ? nil : self.report(events)
   }
 

@@ -4654,8 +4654,8 @@ type WatchRequest struct {
 	// The position in the last WatchResponse that the caller has handled, to continue an earlier watch. Empty to report
 	// only changes from now on.
 	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
-	// If set, the call ends after the first message with events, or after this many milliseconds, at most 60,000. For
-	// programs that cannot keep a call open.
+	// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
+	// most 60,000. For programs that cannot keep a call open.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`. Set this if the
 	// leader runs an earlier release, which does not have this call.
