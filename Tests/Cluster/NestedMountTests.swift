@@ -26,7 +26,8 @@ struct NestedMountTests {
     for path in [folder, disk] {
       try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
     }
-    let mount = try Program("btrpc", ["mount", "--foreground", "--profile", ann, "--timeout", "3", "/dir", folder])
+    let mount = try Program(
+      "btrpc", ["mount", "--foreground", "--profile", ann, "--timeout", "3", "/dir", folder], isStoppable: true)
     let place = "\(folder)/place/disk"
     defer {
       process.signal(SIGCONT)

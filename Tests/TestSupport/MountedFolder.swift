@@ -39,7 +39,7 @@ package enum MountedFolder {
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: false)
     let (name, arguments) = try command(
       "btrpc", ["mount", "--foreground", "--profile", profile] + options + [path, folder])
-    let program = try Program(name, arguments)
+    let program = try Program(name, arguments, isStoppable: true)
     do {
       guard try await program.line() != nil else { throw TestError("\(path) is not mounted: \(program.errors)") }
       let result = try await body(folder, program)
