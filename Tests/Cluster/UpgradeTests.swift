@@ -197,6 +197,12 @@ struct UpgradeTests {
       try await cluster.btrpc("chmod", "0600", "/d/kept")
       try await cluster.withClient { client in
         try await client.writeBytes([2], to: "/d/kept", .append)
+        // Only the first release lacks extended attributes and the trash.
+        if try await Program.run(former.program("btrpc"), ["trash", "--help"]).output.contains("btrpc trash") {
+          let attributes = try await client.extendedAttributes("/d/kept")
+          #expect(attributes == ["user.k": [7]])
+          return
+        }
         let error = await #expect(throws: BlocktreeError.self) { try await client.extendedAttributes("/d/kept") }
         #expect(error?.code == .unimplemented)
         let unknown = await #expect(throws: BlocktreeError.self) { try await client.trash(of: "/d") }
