@@ -31,7 +31,19 @@ package struct MessageFieldCounter: Sendable {
     self.shared.countFields(request, to: path, limit: limit)
   }
 
-  private var messageTypes: [[UInt32: FieldKind]] = []
+  /// The number of elements of a repeated message field at the top level of a message. Stops at malformed bytes.
+  package static func countElements(ofField number: UInt32, in message: [UInt8]) -> Int {
+    message.withUnsafeBytes { bytes in
+      var (reader, count) = (FieldScanner(bytes), 0)
+      while let field = reader.next() {
+        if field.number == number, field.content != nil { count += 1 }
+      }
+      return count
+    }
+  }
+
+  /// The fields of each message type, indexed by their numbers.
+  private var messageTypes: [[FieldKind]] = []
   /// The index of each method's request message, by the method's path.
   private var requestMessageIndexes: [String: Int] = [:]
 
@@ -48,16 +60,16 @@ package struct MessageFieldCounter: Sendable {
     let places = Dictionary(
       descriptors.enumerated().map { ($0.element.name, $0.offset) }, uniquingKeysWith: { first, _ in first })
     self.messageTypes = descriptors.map { _, descriptor in
-      Dictionary(
-        descriptor.field.map { field in
-          let kind: FieldKind =
-            switch field.type {
-            case .message: places[field.typeName].map { .messageIndex($0) } ?? .plain
-            case .string, .bytes, .group: .plain
-            default: field.label == .repeated ? .packed : .plain
-            }
-          return (UInt32(clamping: field.number), kind)
-        }, uniquingKeysWith: { first, _ in first })
+      var kinds = [FieldKind](repeating: .plain, count: Int(descriptor.field.map(\.number).max() ?? 0) + 1)
+      for field in descriptor.field {
+        kinds[Int(field.number)] =
+          switch field.type {
+          case .message: places[field.typeName].map { .messageIndex($0) } ?? .plain
+          case .string, .bytes, .group: .plain
+          default: field.label == .repeated ? .packed : .plain
+          }
+      }
+      return kinds
     }
     for file in set.file {
       for service in file.service {
@@ -73,47 +85,62 @@ package struct MessageFieldCounter: Sendable {
   func countFields(_ request: [UInt8], to path: String, limit: Int) -> Int {
     guard let message = self.requestMessageIndexes[path] else { return 0 }
     var count = 0
-    request.withUnsafeBytes { self.countFields($0[...], as: message, limit: limit, depth: 0, &count) }
+    request.withUnsafeBytes { self.countFields($0, as: message, limit: limit, depth: 0, &count) }
     return count
   }
 
-  private func countFields(
-    _ bytes: Slice<UnsafeRawBufferPointer>, as message: Int, limit: Int, depth: Int, _ count: inout Int
-  ) {
-    var rest = bytes
-    // The schema has no groups. The decoder skips unknown ones with their content, and decodes the fields after them.
-    var openGroupCount = 0
-    while count <= limit, depth < Self.depthMax, let tag = Self.readVarint(&rest) {
+  private func countFields(_ bytes: UnsafeRawBufferPointer, as message: Int, limit: Int, depth: Int, _ count: inout Int)
+  {
+    guard depth < Self.depthMax else { return }
+    let kinds = self.messageTypes[message]
+    var reader = FieldScanner(bytes)
+    while count <= limit, let field = reader.next() {
       count += 1
-      switch tag & 7 {
-      case 0: if Self.readVarint(&rest) == nil { return }
-      case 1: rest = rest.dropFirst(8)
-      case 2:
-        guard let length = Self.readVarint(&rest), length <= UInt64(rest.count) else { return }
-        let content = rest.prefix(Int(length))
-        rest = rest.dropFirst(Int(length))
-        // The decoder skips messages in groups without decoding them.
-        if openGroupCount > 0 { continue }
-        switch self.messageTypes[message][UInt32(truncatingIfNeeded: tag >> 3)] {
-        case .messageIndex(let nested)?: self.countFields(content, as: nested, limit: limit, depth: depth + 1, &count)
-        case .packed?: count += content.count / Self.packedBytesCountedAsField
-        case .plain?, nil: break
-        }
-      case 3: openGroupCount += 1
-      case 4:
-        guard openGroupCount > 0 else { return }
-        openGroupCount -= 1
-      case 5: rest = rest.dropFirst(4)
-      default: return
+      guard let content = field.content, !content.isEmpty, field.number < kinds.count else { continue }
+      switch kinds[Int(field.number)] {
+      case .messageIndex(let nested): self.countFields(content, as: nested, limit: limit, depth: depth + 1, &count)
+      case .packed: count += content.count / Self.packedBytesCountedAsField
+      case .plain: break
       }
     }
   }
+}
+
+/// Steps through the fields of one serialized message, as the decoder does.
+private struct FieldScanner {
+  private var rest: Slice<UnsafeRawBufferPointer>
+  /// The schema has no groups. The decoder skips unknown ones with their content, and decodes the fields after them.
+  private var openGroupCount = 0
+
+  init(_ bytes: UnsafeRawBufferPointer) { self.rest = bytes[...] }
+
+  /// The next field; nil at the end, and at malformed bytes. Only a length-delimited field outside of groups has a
+  /// `content`.
+  mutating func next() -> (number: UInt32, content: UnsafeRawBufferPointer?)? {
+    guard let tag = self.readVarint() else { return nil }
+    var content: UnsafeRawBufferPointer?
+    switch tag & 7 {
+    case 0: if self.readVarint() == nil { return nil }
+    case 1: self.rest = self.rest.dropFirst(8)
+    case 2:
+      guard let length = self.readVarint(), length <= UInt64(self.rest.count) else { return nil }
+      if self.openGroupCount == 0 { content = UnsafeRawBufferPointer(rebasing: self.rest.prefix(Int(length))) }
+      self.rest = self.rest.dropFirst(Int(length))
+    case 3: self.openGroupCount += 1
+    case 4:
+      guard self.openGroupCount > 0 else { return nil }
+      self.openGroupCount -= 1
+    case 5: self.rest = self.rest.dropFirst(4)
+    default: return nil
+    }
+    return (UInt32(truncatingIfNeeded: tag >> 3), content)
+  }
 
   /// Reads a varint of up to ten bytes; nil if the bytes end before.
-  private static func readVarint(_ rest: inout Slice<UnsafeRawBufferPointer>) -> UInt64? {
+  private mutating func readVarint() -> UInt64? {
     var value: UInt64 = 0
     var shift: UInt64 = 0
-    while shift < 64, let byte = rest.popFirst() {
+    while shift < 64, let byte = self.rest.popFirst() {
       value |= UInt64(byte & 0x7F) << shift
       if byte < 0x80 { return value }
       shift += 7

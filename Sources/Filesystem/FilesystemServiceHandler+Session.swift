@@ -22,10 +22,8 @@ extension FilesystemServiceHandler {
     limits.operationCountMax = SectorLimits.sessionInFlightOperationsMax
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
     let session = try FilesystemSession(self, context.caller)
-    try await SessionStream(session, limits: limits).run(context.directStream) { message in
-      do { return try Blocktree_V1_FilesystemServiceSessionRequest(serializedBytes: message) } catch {
-        throw FilesystemError.invalid(field: "message")
-      }
+    try await SessionStream(session, limits: limits).run(context.directStream) {
+      try FilesystemSession.decodeRequest($0)
     } writing: {
       try $0.serializedBytes()
     }
@@ -53,13 +51,19 @@ struct FilesystemSession: SessionService {
   /// Estimated size of a record and its message, without content.
   private static let overheadByteCount = 1_024
 
+  /// Refuses too many operations before it decodes them, because that would block the event loop.
+  static func decodeRequest(_ message: [UInt8]) throws(FilesystemError) -> Blocktree_V1_FilesystemServiceSessionRequest
+  {
+    let count = MessageFieldCounter.countElements(ofField: 1, in: message)
+    guard count <= SectorLimits.sessionInFlightOperationsMax else {
+      throw .tooLarge("operations", limit: SectorLimits.sessionInFlightOperationsMax, found: count)
+    }
+    do { return try .init(serializedBytes: message) } catch { throw .invalid(field: "message") }
+  }
+
   func operations(in request: Blocktree_V1_FilesystemServiceSessionRequest) throws -> [Operation] {
     // The credential may have been removed since the stream was opened.
     _ = try self.handler.confirm(self.authenticatedCaller)
-    guard request.operations.count <= SectorLimits.sessionInFlightOperationsMax else {
-      throw FilesystemError.tooLarge(
-        "operations", limit: SectorLimits.sessionInFlightOperationsMax, found: request.operations.count)
-    }
     if let traces { for trace in request.traces { traces.storeCallerTrace(trace.traceparent, for: trace.id) } }
     return request.operations
   }

@@ -96,16 +96,17 @@ final class MessageSession: OperationReceiver {
   // MARK: Messages
 
   func decodeOperations(_ message: [UInt8]) throws {
+    // Count first, because decoding too many messages would block the event loop.
+    let count = MessageFieldCounter.countElements(ofField: 2, in: message)
+    guard count <= MessageLimits.sessionMessagesPerRequestMax else {
+      throw MessageError.tooLarge(field: "messages", limit: MessageLimits.sessionMessagesPerRequestMax, found: count)
+    }
     guard let request = try? FastMessageSessionRequest(serializedBytes: message) else {
       throw MessageError.invalid(field: "message")
     }
     // Check the credential again: it may have been removed since the stream began.
     guard self.permissions.confirms(self.caller) else { throw MessageError.permissionDenied }
     if request.acceptsResultsOfSends { self.oneWayMessages.callerAcceptsDeliveryReceipts = true }
-    guard request.messages.count <= MessageLimits.sessionMessagesPerRequestMax else {
-      throw MessageError.tooLarge(
-        field: "messages", limit: MessageLimits.sessionMessagesPerRequestMax, found: request.messages.count)
-    }
     for address in request.newDestinations {
       guard self.destinations.count < MessageLimits.sessionAddressesMax, self.destinations[address.number] == nil else {
         throw MessageError.invalid(field: "addresses")

@@ -232,10 +232,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       reader: try self.reader(context),
       traces: self.traces.map { SessionTraces($0, hearsCaller: true, drawsOthers: false) },
       observer: self.observer)
-    try await SessionStream(session, limits: limits).run(context.directStream) { message in
-      do { return try Blocktree_V1_SectorServiceSessionRequest(serializedBytes: message) } catch {
-        throw SectorError.invalid(field: "message")
-      }
+    try await SessionStream(session, limits: limits).run(context.directStream) {
+      try SectorSession.decodeRequest($0)
     } writing: {
       try $0.serializedBytes()
     }

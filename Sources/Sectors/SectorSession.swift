@@ -31,13 +31,18 @@ struct SectorSession: SessionService {
     case receipt(id: UInt64, OperationID?, CommitReceipt)
   }
 
+  /// Refuses too many operations before it decodes them, because that would block the event loop.
+  static func decodeRequest(_ message: [UInt8]) throws(SectorError) -> Blocktree_V1_SectorServiceSessionRequest {
+    let count = MessageFieldCounter.countElements(ofField: 1, in: message)
+    guard count <= SectorLimits.sessionInFlightOperationsMax else {
+      throw .tooLarge("operations", limit: SectorLimits.sessionInFlightOperationsMax, found: count)
+    }
+    do { return try .init(serializedBytes: message) } catch { throw .invalid(field: "message") }
+  }
+
   func operations(in request: Blocktree_V1_SectorServiceSessionRequest) throws -> [Blocktree_V1_SectorOperation] {
     // Check the caller again: the stream may outlive the credential.
     guard self.cluster.confirms(self.reader.caller) else { throw SectorError.permissionDenied }
-    let found = request.operations.count
-    guard found <= SectorLimits.sessionInFlightOperationsMax else {
-      throw SectorError.tooLarge("operations", limit: SectorLimits.sessionInFlightOperationsMax, found: found)
-    }
     if let traces { for trace in request.traces { traces.storeCallerTrace(trace.traceparent, for: trace.id) } }
     return request.operations
   }

@@ -90,6 +90,10 @@ package struct TransportLimits: Hashable, Sendable {
   /// milliseconds. A message with more fields ends its call with RESOURCE_EXHAUSTED before it is decoded.
   static let maxMessageFieldCount = 50_000
 
+  /// The maximum number of fields in a single request that is decoded on the event loop, which takes about a
+  /// millisecond. A request with more fields is handled on another thread.
+  static let maxEventLoopFieldCount = 2_000
+
   /// Bytes that a stream reads ahead of its handler. When the stream holds at least one complete message and this many
   /// bytes, it reads no more until the handler takes a message.
   package var readAheadByteCount = 256 << 10

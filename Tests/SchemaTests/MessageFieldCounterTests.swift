@@ -62,7 +62,8 @@ struct MessageFieldCounterTests {
       // Also within an operation.
       func request(_ content: [UInt8]) -> [UInt8] { isNested ? [0x0A, UInt8(content.count)] + content : content }
       let decoded = try? Blocktree_V1_FilesystemServiceSessionRequest(serializedBytes: request(bytes))
-      if decoded == nil { continue }
+      guard let decoded else { continue }
+      #expect(MessageFieldCounter.countElements(ofField: 1, in: request(bytes)) == decoded.operations.count, "\(bytes)")
       if bytes.contains(0x7C) { acceptedGroupCount += 1 }
       // So five more fields at the end must be counted as well.
       let count = self.parts.countFields(request(bytes), to: self.session, limit: .max)

@@ -6,6 +6,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
+import SwiftProtobuf
 import Synchronization
 import TestDomains
 import TestSupport
@@ -28,6 +29,26 @@ struct ServerTests {
   }
 
   func anonymous() throws -> Dialer { dialer(try TransportSecurity(root: self.domain.root, identity: nil)) }
+
+  @Test("A request with many fields is handled on another thread, and one with too many is refused")
+  func manyFields() async throws {
+    let method = SingleRequestMethod(TestMethod.onLoop) { (_: Google_Protobuf_ListValue, _: ServerContext) in
+      Google_Protobuf_BoolValue(MultiThreadedEventLoopGroup.currentEventLoop != nil)
+    }
+    let countFields: @Sendable ([UInt8], String, Int) -> Int = { message, _, _ in message.count / 2 }
+    try await withServer(self.security, singleRequestMethods: [method], countFields: countFields) { server in
+      try await self.user().withConnection(to: server.address) { connection in
+        @Sendable func isOnEventLoop(fieldCount: Int) async throws -> Bool {
+          let request = (0..<fieldCount).flatMap { _ -> [UInt8] in [0x0A, 0] }
+          return try Google_Protobuf_BoolValue(serializedBytes: await connection.call(TestMethod.onLoop, request)).value
+        }
+        expectEqual(try await isOnEventLoop(fieldCount: 2_000), true)
+        expectEqual(try await isOnEventLoop(fieldCount: 2_001), false)
+        let error = await #expect(throws: RPCError.self) { try await isOnEventLoop(fieldCount: 50_001) }
+        #expect(error?.code == .resourceExhausted)
+      }
+    }
+  }
 
   @Test("The server knows which calls only the leader may answer")
   func callsForLeader() async throws {

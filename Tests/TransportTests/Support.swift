@@ -206,6 +206,7 @@ func withServer(
   _ security: TransportSecurity, limits: TransportLimits = TransportLimits(),
   serves: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in true },
   needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)? = nil,
+  singleRequestMethods: [SingleRequestMethod] = [], countFields: HTTP2Connection.FieldCounter? = nil,
   _ body: @escaping (TestServer) async throws -> Void
 ) async throws {
   let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -214,7 +215,8 @@ func withServer(
   let service = BytesService()
   let transport = try NodeServerTransport(
     security: security, listeningOn: [ListenAddress(host: "127.0.0.1", port: 0)], group: group, limits: limits,
-    directMethods: [TestMethod.echoDirectly], serves: serves, needs: needs, logger: logger)
+    directMethods: [TestMethod.echoDirectly], countFields: countFields, serves: serves, needs: needs, logger: logger)
+  transport.setSingleRequestMethods(singleRequestMethods)
   let server = GRPCServer(transport: transport, services: [service])
   let result: Result<Void, any Error>
   do {

@@ -94,6 +94,8 @@ final class CallDispatcher: Sendable {
       // The request must consist of exactly one message.
       let isWhole = stream.messages.isEmpty
       let isForLeader = stream.head.requiresLeader
+      let isQuickToDecode = stream.connection.hasAtMost(
+        fields: TransportLimits.maxEventLoopFieldCount, request ?? [], to: stream.head.path)
       let answers = AnswerWriter(
         access: ThreadSafeStream(stream, on: eventLoop), metadata: self.callHooks.answerMetadata)
       self.run(call, on: executor) { cancellation in
@@ -105,11 +107,21 @@ final class CallDispatcher: Sendable {
         do {
           try await self.callHooks.admit?(context)
           guard let request, isWhole else { throw RPCError(MessageRefusal.notSingleMessage.status) }
-          try await method.serve(request, answers, context)
+          guard !isQuickToDecode else { return try await method.serve(request, answers, context) }
+          try await Self.serveOnOtherThread(method, request, answers, context)
         } catch {
           answers.fail(self.callHooks.makeRPCError(error, context))
         }
       }
+    }
+  }
+
+  private static func serveOnOtherThread(
+    _ method: SingleRequestMethod, _ request: [UInt8], _ answers: AnswerWriter, _ context: ServerContext
+  ) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask(executorPreference: globalConcurrentExecutor) { try await method.serve(request, answers, context) }
+      try await group.waitForAll()
     }
   }
 

@@ -206,9 +206,8 @@ final class HTTP2Connection: ChannelInboundHandler {
     }
   }
 
-  /// Returns whether the message has few enough fields to be decoded.
-  func mayDecode(_ message: [UInt8], _ path: String) -> Bool {
-    let limit = TransportLimits.maxMessageFieldCount
+  /// Returns whether a request to the method at `path` has at most `limit` fields, including nested ones.
+  func hasAtMost(fields limit: Int, _ message: [UInt8], to path: String) -> Bool {
     // A field has at least two bytes, so a short message needs no count.
     guard let countProtobufFields, message.count > 2 * limit else { return true }
     return countProtobufFields(message, path, limit) <= limit

@@ -101,8 +101,9 @@ final class HTTP2Stream {
       case .failure(let refusal): return self.refuseTakenMessage(refusal)
       }
     }
-    guard self.connection.mayDecode(message, self.head.path) else {
-      return self.refuseTakenMessage(.tooManyFields(limit: TransportLimits.maxMessageFieldCount))
+    let limit = TransportLimits.maxMessageFieldCount
+    guard self.connection.hasAtMost(fields: limit, message, to: self.head.path) else {
+      return self.refuseTakenMessage(.tooManyFields(limit: limit))
     }
     return message
   }
