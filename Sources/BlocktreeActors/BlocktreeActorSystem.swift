@@ -85,7 +85,9 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
     guard case .local(let number) = actor.id.location else { throw DistributedCallError.isElsewhere }
     let address = ActorAddress.service(service, in: directory)
     try self.state.withLock { state in
-      guard state.addresses[number] == nil, state.numbersByHostedAddress[address] == nil else { throw DistributedCallError.isHosted }
+      guard state.addresses[number] == nil, state.numbersByHostedAddress[address] == nil else {
+        throw DistributedCallError.isHosted
+      }
       state.addresses[number] = address
       state.numbersByHostedAddress[address] = number
     }

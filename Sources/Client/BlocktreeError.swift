@@ -82,6 +82,7 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
     public static let versionGone = Reason(rawValue: "VERSION_GONE")
     public static let dataLoss = Reason(rawValue: "DATA_LOSS")
     public static let noSpace = Reason(rawValue: "NO_SPACE")
+    /// The process is overloaded, or other clients kept changing the same files. Nothing was done: retry later.
     public static let busy = Reason(rawValue: "BUSY")
     public static let notServing = Reason(rawValue: "NOT_SERVING")
     /// Another process leads the cluster, and nothing was done. Metadata: `leader` and `addresses`, if known. The

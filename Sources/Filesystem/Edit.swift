@@ -329,7 +329,7 @@ struct Edit: Sendable {
       // the inode, there would be no record to return. So that request must be committed first.
       guard self.drafts[file] == nil else { throw .contended }
       if self.filesystem.refusedOpenFileRemovals.contains(file, at: self.time) {
-        links.pending = PendingMark(directory: directory, operation: nil, since: self.time, isUnlinked: true)
+        links.pending = PendingMark(directory: directory, operation: nil, since: self.time, isRemovedWhileOpen: true)
         return self.put(draft.changing(links, actingFor: self.actingFor))
       }
       // Only the file's cluster knows whether the file is open.

@@ -756,7 +756,8 @@ extension Filesystem {
   }
 
   /// Whether the request was performed before. The file at the path may then be the one that it created.
-  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError) -> Bool
+  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
+    -> Bool
   {
     guard let identified = request.identifiedOperation else { return false }
     return try await self.operationResult(

@@ -63,7 +63,9 @@ extension Filesystem {
     switch try await self.attemptResolution(of: known, at: fileReference.path, walk, isNamed: true) {
     case .reached(let place): return place
     case .missed(let refusal, let servingGenerations):
-      guard try self.shouldSearchForFile(known.file, refusal, servingGenerations) else { throw Self.errorForMissingFile(refusal) }
+      guard try self.shouldSearchForFile(known.file, refusal, servingGenerations) else {
+        throw Self.errorForMissingFile(refusal)
+      }
       return try await self.searchOtherPaths(for: known, notAt: fileReference.path, refusal, walk)
     }
   }
@@ -83,7 +85,8 @@ extension Filesystem {
     do throws(FilesystemError) {
       guard let place = try await self.attemptResolution(of: path, walk, &expectedTarget) else { return .reached(nil) }
       let isFile = known.name == nil && place.found?.state.fileID == known.file
-      return isFile || expectedTarget.isReached ? .reached(place) : .missed(.notFound, expectedTarget.servingGenerations)
+      return isFile || expectedTarget.isReached
+        ? .reached(place) : .missed(.notFound, expectedTarget.servingGenerations)
     } catch {
       if expectedTarget.isReached { throw error }
       switch error {

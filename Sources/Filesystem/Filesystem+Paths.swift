@@ -55,11 +55,13 @@ extension Filesystem {
   /// - Throws: `notFound` when a directory on the way does not exist; `permissionDenied` when the caller may not know
   ///   that, and for anonymous callers as soon as a directory on the way does not let everyone read it.
   func resolvedPath(
-    of name: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLastEvenIfDelegated: Bool = false,
+    of name: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool,
+    entersLastEvenIfDelegated: Bool = false,
     needsMember: Bool = false, rotating keys: PathKeysToRotate = .none
   ) async throws(FilesystemError) -> ResolvedPath {
     RecordedSpan.current?.notePathIfEnabled("\(name.fileReference.path)")
-    let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember)
+    let walk = WalkOptions(
+      caller: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember)
     return try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedPath? in
       // Replace keys from the top down: after a directory's key is replaced, the keys in its entries are compromised,
       // too. These rounds are no retries, because each one replaces a key.
@@ -451,11 +453,13 @@ extension Filesystem {
 
   /// Resolves the directory and name for a new entry. The directory must exist.
   func resolveParentAndName(
-    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, entersLastEvenIfDelegated: Bool = false,
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool,
+    entersLastEvenIfDelegated: Bool = false,
     needsMember: Bool = false
   ) async throws(FilesystemError) -> (parent: InodeState, name: PathComponent, place: ResolvedPath) {
     let place = try await self.resolvedPath(
-      of: path, for: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember, rotating: .ofDirectories)
+      of: path, for: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated,
+      needsMember: needsMember, rotating: .ofDirectories)
     // Having the key lets the caller see that the name is free, but not add an entry.
     guard place.mayPassAllParents || place.found != nil else { throw .permissionDenied }
     try Self.requireOutsideTrash(place.path)

@@ -44,7 +44,9 @@ package struct MarkedInodeScan: Sendable {
   fileprivate mutating func isConfirmed(_ inode: UInt64, at version: Version) -> Bool {
     if self.confirmationTime == .zero { return true }
     let now = ContinuousClock.now
-    if let known = self.possiblyAbandonedInodes[inode], known.version == version { return known.since + self.confirmationTime <= now }
+    if let known = self.possiblyAbandonedInodes[inode], known.version == version {
+      return known.since + self.confirmationTime <= now
+    }
     self.possiblyAbandonedInodes[inode] = (version, now)
     return false
   }

@@ -297,7 +297,8 @@ extension LinksPart: RecordPart {
       self.pending = try PendingMark(
         directory: FileID(message.pending.directory),
         operation: message.pending.hasOperation ? OperationID(message.pending.operation) : nil,
-        since: message.pending.sinceNs, isCondemned: message.pending.condemned, isUnlinked: message.pending.unlinked,
+        since: message.pending.sinceNs, isCondemned: message.pending.condemned,
+        isRemovedWhileOpen: message.pending.unlinked,
         isUploading: message.pending.uploading)
     }
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)

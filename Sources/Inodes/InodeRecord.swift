@@ -161,6 +161,7 @@ package struct PendingMark: Hashable, Sendable {
   package var directory: FileID
   package var operation: OperationID?
   package var since: Int64
+  /// Whether cleanup has decided to delete the inode. It cannot get a name any more.
   package var isCondemned: Bool
   /// Whether the inode had a name, and is kept only because a client has it open.
   package var isRemovedWhileOpen: Bool
@@ -168,14 +169,15 @@ package struct PendingMark: Hashable, Sendable {
   package var isUploading: Bool
 
   package init(
-    directory: FileID, operation: OperationID?, since: Int64, isCondemned: Bool = false, isUnlinked: Bool = false,
+    directory: FileID, operation: OperationID?, since: Int64, isCondemned: Bool = false,
+    isRemovedWhileOpen: Bool = false,
     isUploading: Bool = false
   ) {
     self.directory = directory
     self.operation = operation
     self.since = since
     self.isCondemned = isCondemned
-    self.isRemovedWhileOpen = isUnlinked
+    self.isRemovedWhileOpen = isRemovedWhileOpen
     self.isUploading = isUploading
   }
 }

@@ -194,7 +194,8 @@ extension MountedTree {
       state.files.add(opening, handle, info)
       if flags & O_TRUNC != 0 { state.lostWrites.forget(info.id) }
       // The kernel may keep cached pages of this very version. It drops all others now.
-      let keepsCache = !isDirect && flags & O_TRUNC == 0 && state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
+      let keepsCache =
+        !isDirect && flags & O_TRUNC == 0 && state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
       if !keepsCache { state.nodes.recordDroppedPages(node) }
       return FUSEOpenReply(handle, appends ? .direct : isDirect ? .directIfMappable : keepsCache ? .keepsCache : [])
     }

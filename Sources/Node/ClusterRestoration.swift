@@ -128,7 +128,8 @@ package struct ClusterRestoration: Sendable {
         try self.saveGenerationNumber(generation)
       }
       return Result(
-        backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList, process: identity.credential.path,
+        backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList,
+        process: identity.credential.path,
         incarnation: warrant?.incarnation, recreatedProcess: nil)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)

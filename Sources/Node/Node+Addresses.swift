@@ -50,7 +50,9 @@ extension Node {
   ///
   /// - Parameter cluster: the cluster that the process is a member of; nil while it waits to become one, and in
   ///   gateways.
-  private func clusterStoringOwnCredential(_ context: NodeContext, _ cluster: SectorCluster?) -> AddressPublisher.StoringCluster {
+  private func clusterStoringOwnCredential(_ context: NodeContext, _ cluster: SectorCluster?)
+    -> AddressPublisher.StoringCluster
+  {
     let volumes = context.network.volumes
     // The credential file of a process in the root directory is in its own cluster. For all other processes, the parent
     // cluster stores it.

@@ -65,7 +65,8 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
       var standing = AcceptanceTracker()
       while true {
         try await ProcessWideTimer.next(every: Self.interval)
-        let answer = if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
+        let answer =
+          if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
         self.logChange(standing.record(answer))
       }
     }

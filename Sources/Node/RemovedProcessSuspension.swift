@@ -67,7 +67,9 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     try? await cancelWhenGracefulShutdown {
       while true {
         try await ProcessWideTimer.next(every: self.removal.isRemoved ? Self.intervalWhileRemoved : Self.interval)
-        guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else { continue }
+        guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else {
+          continue
+        }
         try Task.checkCancellation()
         await isRemoved ? self.stopServing() : self.resumeServing()
       }

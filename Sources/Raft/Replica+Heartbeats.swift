@@ -61,7 +61,9 @@ extension Replica {
   /// still begin a new one.
   private mutating func sendRemainingHeartbeats(into effects: inout [Effect]) {
     self.remainingHeartbeatsDeadline = .never
-    for peer in self.peers where peer.member != self.fastestHeartbeatResponder { self.sendHeartbeat(peer, into: &effects) }
+    for peer in self.peers where peer.member != self.fastestHeartbeatResponder {
+      self.sendHeartbeat(peer, into: &effects)
+    }
   }
 
   private mutating func sendHeartbeat(_ peer: ReplicationProgress, into effects: inout [Effect]) {

@@ -141,7 +141,8 @@ package final class ReplicaDriver: Sendable {
     self.applyStallTimeout = (configuration.storageStallLimit * 5).clampedNanoseconds
     let applied = log.applied.rawValue
     self.state = Mutex(
-      State(replica: replica, payloads: PayloadCache(applied: applied), applied: applied, applyRequestedThrough: applied))
+      State(
+        replica: replica, payloads: PayloadCache(applied: applied), applied: applied, applyRequestedThrough: applied))
     store.setOwner(self)
     store.setRetainsEntries(membership.members.count > 1)
   }
@@ -254,7 +255,8 @@ package final class ReplicaDriver: Sendable {
     let change = self.state.withLock { state -> Bool? in
       let silence = MonotonicClock.now.nanoseconds - state.lastApplyProgressAt
       // A full disk is different: its data can still be read.
-      let isStalled = state.applyRequestedThrough > state.applied && silence >= self.applyStallTimeout && !state.isOutOfSpace
+      let isStalled =
+        state.applyRequestedThrough > state.applied && silence >= self.applyStallTimeout && !state.isOutOfSpace
       defer { state.isStalled = isStalled }
       return isStalled == state.isStalled ? nil : isStalled
     }
@@ -633,7 +635,9 @@ extension ReplicaDriver: LogOwner {
       }
       state.payloads.applied(through: state.applied)
       if !state.readsAwaitingApply.isEmpty {
-        deferredWork.reads += state.readsAwaitingApply.filter { $0.index <= state.applied }.map { ($0.waiter, .success(())) }
+        deferredWork.reads += state.readsAwaitingApply.filter { $0.index <= state.applied }.map {
+          ($0.waiter, .success(()))
+        }
         state.readsAwaitingApply.removeAll { $0.index <= state.applied }
       }
       return deferredWork

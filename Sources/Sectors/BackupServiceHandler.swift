@@ -36,7 +36,9 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   package func backup(
     request: Blocktree_V1_BackupRequest, response: RPCWriter<Blocktree_V1_BackupResponse>, context: ServerContext
   ) async throws {
-    try await self.sendWhilePermittedAndActive(context, idleTime: Self.idleTimeout) { try await self.send(to: response, $0) }
+    try await self.sendWhilePermittedAndActive(context, idleTime: Self.idleTimeout) {
+      try await self.send(to: response, $0)
+    }
   }
 
   /// Runs `send`. Stops it if the caller may no longer make backups, if it reads nothing for `idleTime`, or if the

@@ -182,7 +182,9 @@ package final class CredentialIndex: Sendable {
   }
 
   /// The highest serial that is refused for a new credential at a path; nil if any serial is accepted.
-  package func highestRefusedSerial(at path: TreePath) -> UInt64? { self.state.withLock { $0.former.highestRefusedSerial(at: path) } }
+  package func highestRefusedSerial(at path: TreePath) -> UInt64? {
+    self.state.withLock { $0.former.highestRefusedSerial(at: path) }
+  }
 
   func note(_ former: FormerCredential) {
     self.state.withLock { state in

@@ -68,7 +68,9 @@ package final class RemotePrincipals: Sendable {
 
   private static func makeRoom(for path: TreePath, _ now: ContinuousClock.Instant, _ state: inout State) {
     let part = path.prefix(depth: 1)
-    func isTopDirectoryFull() -> Bool { part.map { state.countsByTopDirectory[$0, default: 0] >= Self.countMax / 2 } ?? false }
+    func isTopDirectoryFull() -> Bool {
+      part.map { state.countsByTopDirectory[$0, default: 0] >= Self.countMax / 2 } ?? false
+    }
     guard isTopDirectoryFull() || state.remotePrincipals.count >= Self.countMax else { return }
     for (path, known) in state.remotePrincipals where known.expiresAt <= now { state.set(path, nil) }
     guard isTopDirectoryFull() || state.remotePrincipals.count >= Self.countMax else { return }
@@ -93,7 +95,9 @@ package final class RemotePrincipals: Sendable {
 
   /// The remote principal confirmed at a path now.
   package func remotePrincipal(at path: TreePath) -> RemotePrincipal? {
-    guard let known = self.state.withLock({ $0.remotePrincipals[path] }), known.expiresAt > self.now() else { return nil }
+    guard let known = self.state.withLock({ $0.remotePrincipals[path] }), known.expiresAt > self.now() else {
+      return nil
+    }
     return known.remotePrincipal
   }
 

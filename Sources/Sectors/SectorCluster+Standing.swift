@@ -78,7 +78,8 @@ extension SectorCluster {
     // name there.
     let isUnfinished = links.parents.isEmpty && links.pending?.directory.generation == self.generation
     if !isUnfinished {
-      guard links.version == Version(1), try await self.isSignerAPerson(record.links.signerChainDigest, at: committer.path)
+      guard links.version == Version(1),
+        try await self.isSignerAPerson(record.links.signerChainDigest, at: committer.path)
       else {
         return false
       }

@@ -80,7 +80,8 @@ package final class MetricsRegistry: Sendable {
     }
     result.append(
       MetricFamily(
-        Self.droppedSeriesCounterName, .counter, help: "Requests for a series that is not kept: too many, or malformed.",
+        Self.droppedSeriesCounterName, .counter,
+        help: "Requests for a series that is not kept: too many, or malformed.",
         .integer(droppedCount)))
     return result.sorted { $0.name < $1.name }
   }

@@ -61,7 +61,9 @@ extension AccessRules {
   package func settingMode(_ mode: Mode) -> AccessRules {
     var rules = self
     rules.mode = mode
-    if self.group.isRoot, !mode.groupOnlyPermissions.isSubset(of: self.mode.groupOnlyPermissions) { rules.group = self.owner }
+    if self.group.isRoot, !mode.groupOnlyPermissions.isSubset(of: self.mode.groupOnlyPermissions) {
+      rules.group = self.owner
+    }
     return rules
   }
 

@@ -123,8 +123,7 @@ struct RequestsInFlightTests {
 
   @Test("A program is ending if a fatal signal is pending")
   func ending() {
-    func isFatal(pending: Int32, shared: Int32 = 0, blocked: Int32 = 0, ignored: Int32 = 0, caught: Int32 = 0) -> Bool
-    {
+    func isFatal(pending: Int32, shared: Int32 = 0, blocked: Int32 = 0, ignored: Int32 = 0, caught: Int32 = 0) -> Bool {
       func set(_ signal: Int32) -> String { String(signal == 0 ? 0 : 1 << UInt64(signal - 1), radix: 16) }
       return FatalSignalDetector(
         status: """

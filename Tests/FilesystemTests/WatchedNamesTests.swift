@@ -97,7 +97,8 @@ struct WatchedNamesTests {
     var entries = try Self.entries(["old": 11, "d/": 12])
     entries.append(DirectoryEntry(name: try PathComponent("new"), fileID: Self.file(1, 2), type: .file, key: nil))
     _ = names.setNames(of: Self.file(10), to: entries, at: 1)
-    #expect(names.otherClusterDirectories == [Self.file(10), Self.file(12)] && names.otherClusterFiles == [Self.file(11)])
+    #expect(
+      names.otherClusterDirectories == [Self.file(10), Self.file(12)] && names.otherClusterFiles == [Self.file(11)])
     _ = names.setNames(of: Self.file(10), to: try Self.entries([:]), at: 2)
     #expect(names.otherClusterDirectories == [Self.file(10)] && names.otherClusterFiles.isEmpty)
   }

@@ -92,7 +92,7 @@ struct OpenInodesTests {
     var inode = try await test.makeFile()
     try await test.group.keepOpen([OpenInode(inode.fileID, opening: .random())], closed: [])
     inode.links.parents = []
-    inode.links.pending = PendingMark(directory: .rootDirectory, operation: nil, since: 1, isUnlinked: true)
+    inode.links.pending = PendingMark(directory: .rootDirectory, operation: nil, since: 1, isRemovedWhileOpen: true)
     try await test.apply(inode.commit(.links, by: test.domain.node), by: test.domain.node)
     try await test.reopen(orderly: false)
     #expect(try await !test.group.removeUnlinkedFiles())
@@ -107,17 +107,17 @@ struct OpenInodesTests {
   func unlinked() async throws {
     let test = try await InProcessCluster()
     let (group, node) = (try test.group, test.domain.node)
-    func makeNameless(isUnlinked: Bool) async throws -> FileID {
+    func makeNameless(isRemovedWhileOpen: Bool) async throws -> FileID {
       var inode = try await test.makeFile()
       inode.links.parents = []
       inode.links.pending = PendingMark(
-        directory: .rootDirectory, operation: nil, since: 1, isUnlinked: isUnlinked)
+        directory: .rootDirectory, operation: nil, since: 1, isRemovedWhileOpen: isRemovedWhileOpen)
       try await test.apply(inode.commit(.links, by: node), by: node)
       return inode.fileID
     }
-    let closed = try await makeNameless(isUnlinked: true)
-    let unfinished = try await makeNameless(isUnlinked: false)
-    let open = OpenInode(try await makeNameless(isUnlinked: true), opening: .random())
+    let closed = try await makeNameless(isRemovedWhileOpen: true)
+    let unfinished = try await makeNameless(isRemovedWhileOpen: false)
+    let open = OpenInode(try await makeNameless(isRemovedWhileOpen: true), opening: .random())
     let inodeCount = group.status().inodes
     try await group.keepOpen([open], closed: [])
     #expect(try await group.removeUnlinkedFiles())

@@ -134,7 +134,8 @@ struct AccessGuardTests {
          4: 0000000000000000FFFF00000100007F:C352 0000000000000000FFFF00000100007F:1F51 01 0:0 0:0 0 1002 0 14 1
       """
     let (own, peer) = (
-      PeerOwner.SocketEndpoint(address: 0x0100_007F, port: 8017), PeerOwner.SocketEndpoint(address: 0x0100_007F, port: 50000)
+      PeerOwner.SocketEndpoint(address: 0x0100_007F, port: 8017),
+      PeerOwner.SocketEndpoint(address: 0x0100_007F, port: 50000)
     )
     #expect(PeerOwner.user(of: peer, connectedTo: own, in: table) == 1001)
     #expect(PeerOwner.user(of: own, connectedTo: peer, in: table) == 1000)

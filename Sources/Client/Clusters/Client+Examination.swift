@@ -76,7 +76,9 @@ extension Client {
     return await self.examineOverAssistedConnection(path, addresses, limit).map { .success($0) } ?? direct
   }
 
-  private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async -> ExaminationResult {
+  private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async
+    -> ExaminationResult
+  {
     guard !addresses.isEmpty else { return .failure(.noAddress) }
     let dialer: Dialer
     do throws(BlocktreeError) { dialer = try self.cluster.dialer() } catch { return .failure(.other(error.message)) }

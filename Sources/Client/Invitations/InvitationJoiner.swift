@@ -63,7 +63,8 @@ package struct InvitationJoiner: Sendable {
     else { throw InvitationError.unproved(self.address) }
     let localHostAddress = try await self.withConnection(root, meetingPoint) { $0.localAddress?.host }
     return Introduction(
-      root: root, path: path, isProcess: shown.isProcess, meetingPoint: meetingPoint, localHostAddress: localHostAddress)
+      root: root, path: path, isProcess: shown.isProcess, meetingPoint: meetingPoint, localHostAddress: localHostAddress
+    )
   }
 
   /// Requests the credential. After a lost answer, this can be called again with the same keys.

@@ -49,7 +49,8 @@ package struct UploadedMode: Sendable {
   /// Gives an existing file back the permissions that `init` removed, unless they were changed meanwhile. Ignores
   /// errors. Call this if the upload has failed.
   package func restoreFormerPermissions(at path: String, _ operations: some FileOperations) async {
-    guard let (former, closed) = self.restrictedFile, let path = try? TreePath(parsing: operations.treePath(path)) else {
+    guard let (former, closed) = self.restrictedFile, let path = try? TreePath(parsing: operations.treePath(path))
+    else {
       return
     }
     // Processes of earlier releases ignore the id. They must not find the new file by the path.
@@ -74,7 +75,9 @@ package struct UploadedMode: Sendable {
     _ written: FileInfo, at path: String, modified: Timestamp?, _ operations: some FileOperations
   ) async throws -> FileInfo {
     // The replaced file may have other names, which keep its content.
-    if let former = self.restrictedFile?.former, former.linkCount > 1 { await self.restoreFormerPermissions(at: path, operations) }
+    if let former = self.restrictedFile?.former, former.linkCount > 1 {
+      await self.restoreFormerPermissions(at: path, operations)
+    }
     guard self.setsModeAfterWrite else { return written }
     var missing = written.changes(toMode: self.localMode)
     if missing.mode == written.mode, missing.group == nil { return written }

@@ -45,7 +45,9 @@ public final class MessageSession: Sendable {
     var isClosed = false
 
     mutating func serviceStream(of destination: TargetService) -> ServiceStream? {
-      if let lastUsedStream = self.lastUsedStream, lastUsedStream.destination == destination { return lastUsedStream.place }
+      if let lastUsedStream = self.lastUsedStream, lastUsedStream.destination == destination {
+        return lastUsedStream.place
+      }
       self.lastUsedStream = self.serviceStreams[destination].map { (destination, $0) }
       return self.lastUsedStream?.place
     }

@@ -56,7 +56,9 @@ final class LargeCallScheduler: Sendable {
     let (gate, needsCompanion) = self.gate(direction, of: connection, usesCompanion: usesCompanion)
     if needsCompanion { self.companionRequestContinuation.yield(connection) }
     // Use the main connection until the separate one is open.
-    func currentConnection() -> NodeConnection { (usesCompanion ? connection.largeTransferConnection : nil) ?? connection }
+    func currentConnection() -> NodeConnection {
+      (usesCompanion ? connection.largeTransferConnection : nil) ?? connection
+    }
     try await self.waitForTurn(gate, of: currentConnection())
     defer { gate.leave() }
     let used = currentConnection()

@@ -62,7 +62,8 @@ final class SharedFileOperationStreams: Sendable {
   ///
   /// - Parameter usesSeparateCall: whether to use a separate call, because the operation may take long.
   func perform(
-    _ message: some OpenFileMessage, over connection: NodeConnection, _ options: CallOptions, usesSeparateCall: Bool = false
+    _ message: some OpenFileMessage, over connection: NodeConnection, _ options: CallOptions,
+    usesSeparateCall: Bool = false
   ) async throws -> FileMessage.Outcome {
     if !usesSeparateCall, !Self.isLarge(message.transferByteCount) {
       let deadline = options.timeout.map { AwakeInstant.now + $0 }

@@ -136,7 +136,9 @@ extension Client {
       guard isInScope else { throw BlocktreeError.malformedAnswer("directory") }
     }
     var learned: (MatchingProcesses, top: TreePath)?
-    if query.allAnswersCameFromScopeOrAbove, let top = query.top { learned = MatchingProcesses(found, within: lifetime).map { ($0, top) } }
+    if query.allAnswersCameFromScopeOrAbove, let top = query.top {
+      learned = MatchingProcesses(found, within: lifetime).map { ($0, top) }
+    }
     return ProcessSearchCache.Answer(result: FindResult(found: found, steps: steps), learned: learned)
   }
 

@@ -85,7 +85,8 @@ extension ClusterCaller {
   ///
   /// This part does not count as a pending call, which would cause health checks all the time. Instead, the client
   /// sends a counted health check every few seconds. So it still detects a process that has stopped answering.
-  func withPeriodicHealthChecks<Result>(over connection: NodeConnection, _ body: () async throws -> Result) async throws -> Result
+  func withPeriodicHealthChecks<Result>(over connection: NodeConnection, _ body: () async throws -> Result) async throws
+    -> Result
   {
     try await self.pendingCalls.withoutCounting {
       try await withThrowingTaskGroup(of: Void.self) { group in
@@ -131,7 +132,9 @@ extension NodeConnection {
 
   /// Checks the separate connection for large transfers, because it can fail alone.
   fileprivate func closeSilentCompanion(within patience: Duration) async {
-    if let companion = self.largeTransferConnection, await !companion.respondsOrTransfersData(within: patience), !Task.isCancelled {
+    if let companion = self.largeTransferConnection, await !companion.respondsOrTransfersData(within: patience),
+      !Task.isCancelled
+    {
       companion.close()
     }
   }

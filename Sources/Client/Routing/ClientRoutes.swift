@@ -32,7 +32,9 @@ package struct ClientRoutes: Sendable {
   package init(_ directories: [TreePath], seed: UInt64 = 0) {
     let limits = RouteLimits(byteCountMax: Self.byteCountMax, lifetimeMax: Redirection.lifetimeMax)
     self.trie = RouteTrie(limits: limits, seed: seed)
-    for directory in directories where !self.profileDirectories.contains(directory) { self.profileDirectories.append(directory) }
+    for directory in directories where !self.profileDirectories.contains(directory) {
+      self.profileDirectories.append(directory)
+    }
   }
 
   /// Memory used for entries from redirects, in bytes.
@@ -56,7 +58,9 @@ package struct ClientRoutes: Sendable {
   package func directories(above path: TreePath, _ now: Instant) -> (fresh: [TreePath], expired: [TreePath]) {
     let profileDirectories = self.profileDirectories.filter { $0.isSameOrAncestor(of: path) }
     if !self.hasLearned { return (profileDirectories.sorted { $0.depth > $1.depth }, []) }
-    let believed = self.trie.scopes(Self.expiringRouteKey, towards: path, now: now).filter { !profileDirectories.contains($0) }
+    let believed = self.trie.scopes(Self.expiringRouteKey, towards: path, now: now).filter {
+      !profileDirectories.contains($0)
+    }
     let fresh = (profileDirectories + believed).sorted { $0.depth > $1.depth }
     return (fresh, self.trie.scopes(Self.neverExpiringRouteKey, towards: path, now: now).filter { !fresh.contains($0) })
   }
@@ -90,7 +94,11 @@ package struct ClientRoutes: Sendable {
   /// Corrects an entry from the profile after a process has confirmed its real directory.
   package mutating func correctProfileDirectory(_ directory: TreePath, to other: TreePath) {
     guard let index = self.profileDirectories.firstIndex(of: directory), directory != other else { return }
-    if self.profileDirectories.contains(other) { self.profileDirectories.remove(at: index) } else { self.profileDirectories[index] = other }
+    if self.profileDirectories.contains(other) {
+      self.profileDirectories.remove(at: index)
+    } else {
+      self.profileDirectories[index] = other
+    }
     self.trie.dropAll(at: other)
   }
 }

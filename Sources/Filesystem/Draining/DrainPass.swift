@@ -104,7 +104,9 @@ struct DrainPass: Sendable {
   /// - Throws: `drainRefused`; `contended` when another process has changed the copies.
   mutating func run(_ kind: Kind) async throws(FilesystemError) {
     self.kind = kind
-    (self.changeCount, self.byteCount, self.isIncomplete, self.ancestorCopies, self.staleEntries) = (0, 0, false, [], [])
+    (self.changeCount, self.byteCount, self.isIncomplete, self.ancestorCopies, self.staleEntries) = (
+      0, 0, false, [], []
+    )
     self.statesByDirectoryCopy[self.stagingDirectory.fileID] = self.stagingDirectory
     try await self.copyDirectory(self.directory, to: self.stagingDirectory)
     // Remove the deepest entries first.
@@ -538,7 +540,8 @@ struct DrainPass: Sendable {
   private mutating func applyDirectoryRename(
     _ item: Item, _ copy: FileID, to target: InodeState
   ) async throws(FilesystemError) -> Bool {
-    guard !self.ancestorCopies.contains(copy), let parent = try await self.filesystem.newestRecord(copy)?.links.part.parents.first,
+    guard !self.ancestorCopies.contains(copy),
+      let parent = try await self.filesystem.newestRecord(copy)?.links.part.parents.first,
       let from = self.statesByDirectoryCopy[parent]
     else {
       self.copiesBySource[item.record.fileID] = nil

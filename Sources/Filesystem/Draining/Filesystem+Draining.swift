@@ -251,7 +251,9 @@ extension Filesystem {
         progress.set(step: "copying (pass \(number))")
         try await self.requireNotCutOff(path)
         try await pass.run(.exceptCredentials)
-        if pass.changeCount <= Self.drainConvergedChangeCountMax, pass.byteCount <= Self.drainConvergedByteCountMax { break }
+        if pass.changeCount <= Self.drainConvergedChangeCountMax, pass.byteCount <= Self.drainConvergedByteCountMax {
+          break
+        }
       }
       progress.set(step: "copying the last changes")
       do throws(SectorError) { try await volume.setFreeze(.frozen, by: self.identity) } catch {

@@ -245,7 +245,8 @@ extension Filesystem {
     let place: ResolvedPath
     do throws(FilesystemError) {
       place = try await self.resolvedPath(
-        of: path, for: .principal(self.identity.path), follow: false, entersLastEvenIfDelegated: true, needsMember: true)
+        of: path, for: .principal(self.identity.path), follow: false, entersLastEvenIfDelegated: true, needsMember: true
+      )
     } catch {
       switch error {
       case .notFound, .notDirectory, .permissionDenied, .redirected: return nil

@@ -705,7 +705,9 @@ package final class OpenFiles: Sendable {
       }
       if !ended.isEmpty { duties.append(.close(ended)) }
       // Forget jobs that have no open files any more.
-      state.maintenanceSchedules = state.maintenanceSchedules.filter { if case .underWay = $0.value { true } else { subjects[$0.key] != nil } }
+      state.maintenanceSchedules = state.maintenanceSchedules.filter {
+        if case .underWay = $0.value { true } else { subjects[$0.key] != nil }
+      }
       for (subject, files) in subjects {
         switch state.maintenanceSchedules[subject] {
         case .underWay: continue

@@ -54,7 +54,9 @@ final class WriteDependencies: Sendable {
 
   // Comparing the order of arrival prevents two writes from waiting for each other.
   private static func isUnderWay(_ operation: OperationID, before later: OperationID, _ state: State) -> Bool {
-    guard state.last != operation, let first = state.pendingOperations[operation], let second = state.pendingOperations[later] else {
+    guard state.last != operation, let first = state.pendingOperations[operation],
+      let second = state.pendingOperations[later]
+    else {
       return false
     }
     return first.number < second.number

@@ -50,7 +50,8 @@ final class TaskTable: Sendable {
   /// Reserves room for a task until `note` or ``releaseReservation(_:)`` is called; false when there is none.
   func reserve(_ record: TaskRecord, _ quota: TaskQuota) -> Bool {
     self.state.withLock { state in
-      let present = state.open.values.map(\.record) + state.recordsBeingStored.values.filter { state.open[$0.id] == nil }
+      let present =
+        state.open.values.map(\.record) + state.recordsBeingStored.values.filter { state.open[$0.id] == nil }
       let (own, used) = (present.count { $0.quotaOwner == record.quotaOwner }, present.count)
       let share = FairShare(limit: Self.countMax)
       let hasRoom =

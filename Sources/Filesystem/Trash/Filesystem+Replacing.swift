@@ -178,7 +178,9 @@ extension Edit {
   ) async throws(FilesystemError) -> UInt32? {
     guard target.type != .credential else { throw .wrongType }
     // Another file has this name now. Resolve the path again.
-    guard let fileToTrash = rename.fileToTrash, target.fileID == fileToTrash.file else { throw .keyOutdated(target.fileID) }
+    guard let fileToTrash = rename.fileToTrash, target.fileID == fileToTrash.file else {
+      throw .keyOutdated(target.fileID)
+    }
     // The renamed file is inside the directory that it would replace.
     guard !rename.sourceAncestors.contains(target.fileID) else { throw .notEmpty }
     if target.type == .directory {

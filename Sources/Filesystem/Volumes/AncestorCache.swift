@@ -108,7 +108,9 @@ final class AncestorCache: Sendable {
       guard state.records != nil else {
         return state.lastFailureTime.map { $0 + Self.failFastDuration > now } ?? false ? .unavailable : .mustBeRead
       }
-      if let lastFailureTime = state.lastFailureTime { return lastFailureTime + Self.staleUseDurationAfterFailure > now ? .usable : .mustBeRead }
+      if let lastFailureTime = state.lastFailureTime {
+        return lastFailureTime + Self.staleUseDurationAfterFailure > now ? .usable : .mustBeRead
+      }
       return state.lastReadTime.map { $0 + Self.ageMax >= now } ?? false ? .usable : .mustBeRead
     }
   }

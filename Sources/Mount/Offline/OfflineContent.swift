@@ -169,7 +169,8 @@ final class OfflineContentWriter: Sendable {
     try self.state.withLock { state in
       try self.writeFrames(&state, isEnd: true)
       // An interrupted attempt can have written more.
-      try self.file.truncate(to: OfflineContentWriter.storedByteCount(self.info.size, headerEnd: self.header.firstFrameOffset))
+      try self.file.truncate(
+        to: OfflineContentWriter.storedByteCount(self.info.size, headerEnd: self.header.firstFrameOffset))
     }
     try self.file.synchronize()
     try self.commit()

@@ -94,7 +94,9 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   // MARK: Changes
 
   private func requireLive() throws -> Live {
-    guard let live = self.live else { throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(EROFS) }
+    guard let live = self.live else {
+      throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(EROFS)
+    }
     return live
   }
 
@@ -131,7 +133,9 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   // Refuse locks without a connection: other machines would not respect them.
 
   private func requireLockable() throws -> Live {
-    guard let live = self.live else { throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(ENOLCK) }
+    guard let live = self.live else {
+      throw self.reachability.isReachable ? Self.reopenRequiredError : MountErrno(ENOLCK)
+    }
     return live
   }
 

@@ -225,7 +225,8 @@ package final class OfflineStore: Sendable {
   /// - Parameter isContent: whether the object is the content of a file. Contents leave some space for names, so that
   ///   directories can still be updated when the store is full.
   private func reserve(_ byteCount: UInt64, for name: String, isContent: Bool) throws(OfflineStoreError) {
-    let limit = self.space.byteCountMax - (isContent ? min(self.space.byteCountMax / 10, Self.directoryReserveByteCount) : 0)
+    let limit =
+      self.space.byteCountMax - (isContent ? min(self.space.byteCountMax / 10, Self.directoryReserveByteCount) : 0)
     let freeMin = isContent ? self.space.freeByteCountMin : self.space.freeByteCountMin / 2
     let present = Self.byteCount("\(self.directory)/\(Self.unfinished)/\(name)")
     let free = self.freeByteCount()

@@ -68,7 +68,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     return self.state.withLock { state in
       OfflineStatus(
         isReachable: isReachable, since: since.description, upToDateAt: state.upToDateAt?.description,
-        fileCount: state.fileCounts.fileCount, keptFileCount: state.fileCounts.fileCount - state.fileCounts.missingCount,
+        fileCount: state.fileCounts.fileCount,
+        keptFileCount: state.fileCounts.fileCount - state.fileCounts.missingCount,
         waitingFileCount: state.work.waitingCount, tooLargeFileCount: state.tooLarge.count,
         byteCount: self.copy.store.byteCount, byteCountMax: self.copy.store.space.byteCountMax)
     }

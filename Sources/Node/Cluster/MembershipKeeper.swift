@@ -143,7 +143,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     if let known, lastHeard + Self.silenceBeforeIdentityQuery > now, self.mayHaveStore(path) { return known }
     let (answer, mayAsk) = self.state.withLock { state in
       let mayAsk =
-        state.lastQueryTimes[path, default: 0] + Self.identityQueryInterval <= now && state.runningIdentityQueries.insert(path).inserted
+        state.lastQueryTimes[path, default: 0] + Self.identityQueryInterval <= now
+        && state.runningIdentityQueries.insert(path).inserted
       if mayAsk { state.lastQueryTimes[path] = now }
       // `identities` names the member that runs at this path. Ignore it if the known member has sent a message since.
       let isNewer = known == nil || state.lastAnswerTimes[path, default: 0] > lastHeard
@@ -201,7 +202,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private func changeMembership(_ status: ReplicaStatus, to wanted: Set<MemberID>) async {
     let next = MembershipPlan.nextMembership(
       status, wanted: wanted, at: MonotonicClock.now,
-      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold, released: self.cluster.memberPermittedToDropStore)
+      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold,
+      released: self.cluster.memberPermittedToDropStore)
     guard let target = next else { return }
     do {
       // Store the members' paths first, so that every member can connect to them.

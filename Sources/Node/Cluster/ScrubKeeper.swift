@@ -202,7 +202,8 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   private func beginPass(_ work: inout ScrubTaskState, _ number: UInt64, rate: UInt64?, isRequested: Bool) {
     work.record.lastNumber = number
     work.record.running = ScrubPass(
-      number: number, start: Self.unixSeconds(), expectedByteCount: UInt64(clamping: self.cluster.store.scrubPassByteCount))
+      number: number, start: Self.unixSeconds(),
+      expectedByteCount: UInt64(clamping: self.cluster.store.scrubPassByteCount))
     work.record.isRequested = isRequested
     work.record.rate = rate
     work.cursor = nil

@@ -14,7 +14,9 @@ extension SectorError {
   /// The caller must first handle processes that cannot be reached, do not lead or do not serve: their errors would
   /// become faults here, too.
   package init(remote error: BlocktreeError) {
-    self = Self.matchingSectorError(error) ?? .internalFault("unexpected answer: \(error.code) \(error.reason?.rawValue ?? "")")
+    self =
+      Self.matchingSectorError(error)
+      ?? .internalFault("unexpected answer: \(error.code) \(error.reason?.rawValue ?? "")")
   }
 
   private static func matchingSectorError(_ error: BlocktreeError) -> SectorError? {

@@ -20,7 +20,8 @@ final class SectorStream: Sendable {
   /// Larger operations and answers would delay the small ones, so they get a call of their own.
   static let operationByteCountMax = 64 << 10
 
-  private static let deadlineExceededError = BlocktreeError(code: .deadlineExceeded, message: "The answer did not come in time.")
+  private static let deadlineExceededError = BlocktreeError(
+    code: .deadlineExceeded, message: "The answer did not come in time.")
   private static let ended = BlocktreeError(
     code: .unavailable, message: "The session has ended.", retry: .elsewhere)
 

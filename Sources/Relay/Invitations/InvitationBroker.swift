@@ -136,7 +136,9 @@ package final class InvitationBroker: Sendable {
         let refusal = self.state.withLock { state -> (any Error)? in
           guard !Task.isCancelled else { return CancellationError() }
           guard let open = state[invitationID] else { return MessageError.permissionDenied }
-          guard open.waiters.count < self.limits.concurrentCallsPerInvitationMax else { return MessageError.mailboxFull }
+          guard open.waiters.count < self.limits.concurrentCallsPerInvitationMax else {
+            return MessageError.mailboxFull
+          }
           state[invitationID]?.waiters[call] = waiter
           open.questions.yield(JoinerMessage(call: call, message: message))
           return nil

@@ -75,7 +75,8 @@ final class DataFiles: Sendable {
 
   /// The number of slots to add if `missing` are needed, and the number that fits on the disk. A full growth step is
   /// used if the disk has space for it.
-  private func slotCountsForGrowth(for missing: Int, reserved: UInt64) throws(FileError) -> (wanted: Int, fitting: Int) {
+  private func slotCountsForGrowth(for missing: Int, reserved: UInt64) throws(FileError) -> (wanted: Int, fitting: Int)
+  {
     let available = Int(try self.files.freeBytes(self.directory)) - Int(reserved)
     let fitting = max(available / self.slotBytes, 0)
     return (fitting >= self.growthSlots ? max(missing, self.growthSlots) : missing, fitting)

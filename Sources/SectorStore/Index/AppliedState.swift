@@ -366,7 +366,9 @@ struct AppliedState: Sendable {
     // A hole has no row with a version. So assume that it began when the last kept state ended.
     if edit.base == nil { old.version = chain.last?.supersededAtVersion ?? 0 }
     if pins.keys.contains(where: { $0 >= old.version && $0 < edit.new.version }) {
-      chain.append(SupersededBlockGroup(group: old, supersededAtVersion: edit.new.version, isStartVersionKnown: edit.base != nil, last: died))
+      chain.append(
+        SupersededBlockGroup(
+          group: old, supersededAtVersion: edit.new.version, isStartVersionKnown: edit.base != nil, last: died))
       self.lastSupersedingVersions[inode] = max(self.lastSupersedingVersions[inode] ?? 0, edit.new.version)
     } else {
       self.transferSlotOwnership(died, to: &chain, level: edit.key.level)

@@ -38,7 +38,9 @@ enum SQLiteSystemCalls {
 
   private typealias MemfdCreateFunction = @convention(c) (UnsafePointer<CChar>, CUnsignedInt) -> CInt
   /// `memfd_create`, which the Glibc module does not declare; nil if the C library does not have it.
-  private static let memfdCreate: MemfdCreateFunction? = dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: MemfdCreateFunction.self) }
+  private static let memfdCreate: MemfdCreateFunction? = dlsym(nil, "memfd_create").map {
+    unsafeBitCast($0, to: MemfdCreateFunction.self)
+  }
   /// MFD_CLOEXEC of <linux/memfd.h>.
   private static let closesOnExec: CUnsignedInt = 1
 

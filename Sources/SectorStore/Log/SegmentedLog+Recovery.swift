@@ -32,7 +32,10 @@ extension SegmentedLog {
       return log
     } catch {
       guard case .damaged(let place) = error else { throw error }
-      guard let first = segments.indices.dropFirst().last(where: { empty.isLogCompleteIfStarting(at: segments[$0], covered) })
+      guard
+        let first = segments.indices.dropFirst().last(where: {
+          empty.isLogCompleteIfStarting(at: segments[$0], covered)
+        })
       else {
         throw error
       }

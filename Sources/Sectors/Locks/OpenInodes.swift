@@ -90,7 +90,9 @@ struct OpenInodes: Sendable {
 
   /// Whether to remove the cluster's mark that files may be open, because none has been open for about a minute.
   func isAnyOpenMarkObsolete(at now: Instant) -> Bool {
-    guard case .stored = self.anyOpenMark, self.inodeByHandle.isEmpty, self.assumesAllOpenUntil == nil else { return false }
+    guard case .stored = self.anyOpenMark, self.inodeByHandle.isEmpty, self.assumesAllOpenUntil == nil else {
+      return false
+    }
     return self.lastReportReceivedAt.map { $0 + Self.anyOpenMarkRemovalDelay <= now } ?? true
   }
 

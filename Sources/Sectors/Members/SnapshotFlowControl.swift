@@ -42,7 +42,9 @@ final class SnapshotFlowControl: Sendable {
         state.progress.start = cursor
       }
       if response.installed {
-        guard state.hasSentLastRequest, received == state.progress.sentByteCount else { throw .invalid(field: "installed") }
+        guard state.hasSentLastRequest, received == state.progress.sentByteCount else {
+          throw .invalid(field: "installed")
+        }
         state.progress.isInstalled = true
       }
       state.progress.receivedByteCount = received

@@ -105,7 +105,9 @@ package final class SectorHealer: Sendable {
         if end > .now { return .paused }
         state.retryTimeByPlace[place] = nil
       }
-      guard state.waitersByHealingPlace.count < RepairLimits.concurrentHealBatchesMax * RepairLimits.blocksMax else { return .paused }
+      guard state.waitersByHealingPlace.count < RepairLimits.concurrentHealBatchesMax * RepairLimits.blocksMax else {
+        return .paused
+      }
       state.waitersByHealingPlace[place] = []
       return .started
     }

@@ -194,7 +194,9 @@ package struct Dialer: Sendable {
   }
 
   /// Ends a connection when its server's certificate expires: it takes no new calls, and closes soon after.
-  private func drainAtCertificateExpiry(_ channel: any Channel, at credential: VerifiedCredential, state: ConnectionState) {
+  private func drainAtCertificateExpiry(
+    _ channel: any Channel, at credential: VerifiedCredential, state: ConnectionState
+  ) {
     let delay = TimeAmount(secondsFrom: self.security.now(), until: credential.notAfter)
     let drain = channel.eventLoop.scheduleTask(in: delay) { state.beginDraining() }
     let cut = channel.eventLoop.scheduleTask(in: delay + TimeAmount(self.limits.drainTimeout)) {

@@ -23,6 +23,7 @@ enum RefusalNotice {
   /// Returns whether the first bytes of a server are this notice.
   static func isAtStart(of bytes: ByteBufferView) -> Bool {
     let head = Array(bytes.prefix(Self.headerByteCount + 8))
-    return head.count == Self.headerByteCount + 8 && head[3] == Self.goAwayFrameType && head[13...] == [0, 0, 0, Self.enhanceYourCalmCode]
+    return head.count == Self.headerByteCount + 8 && head[3] == Self.goAwayFrameType
+      && head[13...] == [0, 0, 0, Self.enhanceYourCalmCode]
   }
 }

@@ -110,7 +110,9 @@ private final class SpliceHandler: ChannelDuplexHandler {
 
   /// Reads once, if the other end is writable and no read is pending.
   func readIfPossible() {
-    guard let context, let forwardingTarget, !self.isReading, !self.isWaitingForTurn, forwardingTarget.other.channel.isWritable else {
+    guard let context, let forwardingTarget, !self.isReading, !self.isWaitingForTurn,
+      forwardingTarget.other.channel.isWritable
+    else {
       return
     }
     guard let pace = forwardingTarget.tunnelAccess else { return self.read(context) }

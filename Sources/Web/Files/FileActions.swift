@@ -35,7 +35,8 @@ struct FileActions: Sendable {
         return self.noticePage(.badRequest, "The root cannot be removed.")
       }
       return form.contains("sure")
-        ? await self.remove(places, isPermanent: form.contains("permanent")) : await self.removalConfirmationPage(places)
+        ? await self.remove(places, isPermanent: form.contains("permanent"))
+        : await self.removalConfirmationPage(places)
     case "keep" where form["days"] == "": return .redirect(to: "/files" + first.encoded + "?removed")
     case "keep":
       guard let days = form["days"].flatMap(UInt32.init), days <= 3_650 else {

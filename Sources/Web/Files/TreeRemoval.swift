@@ -52,7 +52,9 @@ struct TreeRemoval: Sendable {
     while let directory = directories.popLast() {
       do {
         let info = try await self.client.stat(directory.text, followsLink: false)
-        if let generation = info.servedByGeneration, generation != 0 { throw DelegatedDirectoryError(path: directory.text) }
+        if let generation = info.servedByGeneration, generation != 0 {
+          throw DelegatedDirectoryError(path: directory.text)
+        }
         for try await entry in self.client.list(directory.text) where entry.type == .directory {
           directories.append(directory.appending(entry.name))
         }

@@ -42,7 +42,8 @@ package enum PeerOwner {
     for line in table.split(separator: "\n").dropFirst() {
       let fields = line.split(separator: " ", omittingEmptySubsequences: true)
       // A socket without an inode has no owner any more, and the kernel lists it as root's.
-      guard fields.count > 9, fields[9] != "0", SocketEndpoint(fields[1]) == peer, SocketEndpoint(fields[2]) == own else { continue }
+      guard fields.count > 9, fields[9] != "0", SocketEndpoint(fields[1]) == peer, SocketEndpoint(fields[2]) == own
+      else { continue }
       return UInt32(fields[7])
     }
     return nil

@@ -57,7 +57,9 @@ struct DownloadCopy: Sendable {
 
     /// Reserves a local name; false if a running copy may have the same name. Names that differ only in case or in the
     /// encoding of accents count as equal, because some disks treat them so. A false match only causes a delay.
-    mutating func reserveName(_ local: String) -> Bool { self.runningNameHashes.insert(local.lowercased().hashValue).inserted }
+    mutating func reserveName(_ local: String) -> Bool {
+      self.runningNameHashes.insert(local.lowercased().hashValue).inserted
+    }
   }
 
   /// Chooses a local path for each source, like `cp`: in the destination if that is a directory, and otherwise the

@@ -105,7 +105,9 @@ package struct DomainFacts: Sendable {
           ? Self.memberSilenceMillisecondsMax : Self.unreachableHereSilenceMillisecondsMax
         return member.member == view.member || member.progress.silenceMs <= limit
       }
-      return Cluster(directory: directory, view: view, voters: voters, reachableVoters: heard, answeringMemberIDs: answeringMemberIDs)
+      return Cluster(
+        directory: directory, view: view, voters: voters, reachableVoters: heard, answeringMemberIDs: answeringMemberIDs
+      )
     }
   }
 

@@ -90,7 +90,8 @@ package struct ClusterDrain: ClientCommand {
     let task = try await withErrorPath(path) { try await client.drain(path, cancelling: self.cancel) }
     if self.cancel {
       let ended =
-        self.taskWaitFlags.wait ? try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json) : task
+        self.taskWaitFlags.wait
+        ? try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json) : task
       if self.options.json { try JSONOutput.print(TaskJSON(ended)) }
       return
     }
@@ -217,8 +218,10 @@ package enum TaskText {
     let header = ["Task", "Path", "State", "Files", "Bytes", "Started", "Now"]
     let rows = tasks.map { task in
       [
-        task.kind.description, task.path, task.state.rawValue, self.doneOfTotalText(task.inodesDone, task.inodesTotal) { "\($0)" },
-        self.doneOfTotalText(task.bytesDone, task.bytesTotal, Format.size), Format.time(task.started), task.problem ?? task.step,
+        task.kind.description, task.path, task.state.rawValue,
+        self.doneOfTotalText(task.inodesDone, task.inodesTotal) { "\($0)" },
+        self.doneOfTotalText(task.bytesDone, task.bytesTotal, Format.size), Format.time(task.started),
+        task.problem ?? task.step,
       ].map(Terminal.escaped)
     }
     return Format.table([header] + rows, right: [3, 4])

@@ -37,6 +37,7 @@ package struct Df: ClientCommand {
     var sectorSize: Int
     /// The bytes used by files in the trash; nil if the trash is empty.
     var trashBytes: UInt64?
+    /// The number of items in the trash; nil if the trash is empty.
     var trashItems: UInt64?
     /// The limits that apply to the path or the caller; nil if there are none.
     var limits: [SpaceLimitJSON]?

@@ -26,7 +26,8 @@ struct LockKeeper {
 
   /// Nil if this process is not the keeper.
   init?() {
-    guard let words = getenv(Self.markerEnvironmentVariable).map({ String(cString: $0).split(separator: " ") }), words.count == 2,
+    guard let words = getenv(Self.markerEnvironmentVariable).map({ String(cString: $0).split(separator: " ") }),
+      words.count == 2,
       let input = Int32(words[0]), let group = pid_t(words[1]), fcntl(input, F_SETFD, FD_CLOEXEC) == 0
     else { return nil }
     (self.signalDescriptor, self.commandGroup) = (input, group)
@@ -97,7 +98,9 @@ struct LockKeeper {
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
     posix_spawn_file_actions_adddup2(&actions, ends[1], ends[1])
-    let all = ProcessInfo.processInfo.environment.merging([self.markerEnvironmentVariable: "\(ends[1]) \(getpgrp())"]) { _, new in new }
+    let all = ProcessInfo.processInfo.environment.merging([self.markerEnvironmentVariable: "\(ends[1]) \(getpgrp())"]) {
+      _, new in new
+    }
     var variables = all.map { strdup("\($0.key)=\($0.value)") } + [nil]
     defer { for variable in variables { free(variable) } }
     var keeper: pid_t = 0

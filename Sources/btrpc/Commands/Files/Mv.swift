@@ -30,8 +30,10 @@ package struct Mv: ClientCommand {
   @Flag(name: .shortAndLong, help: "Fail if a file would be replaced.")
   var noClobber = false
 
-  @Flag(name: .shortAndLong, help: "Print files that are copied and removed because they cannot be renamed.")
-  var verbose = false
+  @Flag(
+    name: [.customShort("v"), .customLong("verbose")],
+    help: "Print files that are copied and removed because they cannot be renamed.")
+  var printsCopiedFiles = false
 
   @Flag(
     name: .customLong("accept-readers"),
@@ -64,7 +66,8 @@ package struct Mv: ClientCommand {
         throw CommandFailure("\(source): this was not moved, as it would overwrite \(path), which was just written")
       }
       let info = try await client.move(
-        source, to: path, replaces: !self.noClobber, acceptsReaders: self.acceptsMoreReaders, isVerbose: self.verbose)
+        source, to: path, replaces: !self.noClobber, acceptsReaders: self.acceptsMoreReaders,
+        isVerbose: self.printsCopiedFiles)
       written.insert(Array(path.pathInDomain.utf8))
       if self.options.json { try array.append(FileJSON(path: path.text, info: info)) }
     }
