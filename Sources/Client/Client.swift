@@ -93,7 +93,7 @@ private func withClient<Result>(_ client: Client, _ body: (Client) async throws 
 public struct Client: FileOperations {
   let core: ClientRouter
 
-  /// Time limit for each operation of this copy; see ``ClientConfiguration/timeout``.
+  /// Time limit for each operation of this copy; nil for no limit. See ``ClientConfiguration/timeout``.
   public var timeout: Duration?
 
   /// Whether open files are reopened at another process when theirs is lost. Calls for them then time out sooner, and

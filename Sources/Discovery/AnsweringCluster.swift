@@ -60,7 +60,7 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
   package func answer(_ query: FindQuery) -> FindAnswer? { QueryResponder(self.view).answerWithinHome(to: query) }
 
   /// Nil if the credential file belongs to this cluster, or if the parent cluster must be asked for it.
-  package func redirect(toCredential path: TreePath) -> FindAnswer? {
+  package func redirectToChildCluster(forCredential path: TreePath) -> FindAnswer? {
     guard case .redirect(let redirect) = QueryResponder(self.view).location(ofCredential: path) else { return nil }
     return .redirect(redirect)
   }

@@ -129,7 +129,8 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
     let finder = ProcessSearch(credential: path, choice: .random(in: 0 ... .max))
     var answer: CredentialAnswer?
     let cluster = self.cluster
-    let search = try await self.runSearch(finder, here: { _ in cluster.redirect(toCredential: path) }) { process, _ in
+    let search = try await self.runSearch(finder, here: { _ in cluster.redirectToChildCluster(forCredential: path) }) {
+      process, _ in
       let said = try await self.client.readCredential(path, at: process)
       if case .redirect(let redirect) = said {
         guard cluster.isProcessMember, redirect.directory == cluster.home else { return .answered(.redirect(redirect)) }
@@ -278,7 +279,7 @@ package protocol OwnCluster: Sendable {
   /// The answer of this cluster; nil when other clusters know it.
   func answer(_ query: FindQuery) -> FindAnswer?
   /// The processes to ask about a credential file that this cluster does not store; nil when it does not know them.
-  func redirect(toCredential path: TreePath) -> FindAnswer?
+  func redirectToChildCluster(forCredential path: TreePath) -> FindAnswer?
 }
 
 extension OwnCluster {

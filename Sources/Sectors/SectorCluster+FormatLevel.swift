@@ -79,7 +79,7 @@ extension SectorCluster {
     var change = Change()
     change.facts = [level.fact]
     do throws(StoreError) {
-      // Check the term: in a later one, another leader may have raised the level further.
+      // Propose only in the original term. Another leader may have set a higher format level since.
       let pending = try self.replica.propose(change, term: term)
       self.replica.flush()
       _ = try await pending.waitUntilApplied()

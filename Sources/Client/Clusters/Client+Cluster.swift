@@ -38,7 +38,7 @@ public struct ClusterOverview: Sendable {
   public var hasLeader: Bool { self.view.role == .leader }
 }
 
-/// Calls to operate a cluster. The messages are those of the schema.
+/// Administers one cluster: its status, leadership, format level and limits on space. Uses the messages of the schema.
 public struct ClusterClient: Sendable {
   let client: Client
   let cluster: ClusterCaller

@@ -23,7 +23,7 @@ final class FileLeaseRenewer: Sendable {
   private static let filesPerCallMax = 1_024
 
   init() {
-    // Holds few elements: a time is added only if it is earlier than the next check.
+    // The stream needs no buffer limit: a check time is added only if it is earlier than the next scheduled check.
     (self.checkTimes, self.checkTimesContinuation) = AsyncStream.makeStream(of: Instant.self)
   }
 

@@ -156,7 +156,8 @@ extension Edit {
   ) async throws(FilesystemError) -> UInt32? {
     guard let fileToTrash = rename.fileToTrash else { return nil }
     if fileToTrash.mayBeDeleted, fileToTrash.file == target.fileID { return nil }
-    // Programs use symbolic links as locks, and expect that they are really removed.
+    // Programs in mounted folders, which set `minimumAge`, use symbolic links as locks. So delete their links, and move
+    // those of other callers to the trash.
     guard target.type == .file else { return fileToTrash.minimumAge > 0 ? nil : fileToTrash.seconds }
     let draft = try await self.draft(target.fileID)
     guard let content = draft.currentContent, let attributes = draft.currentAttributes, let links = draft.currentLinks

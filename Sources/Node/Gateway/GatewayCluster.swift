@@ -24,7 +24,7 @@ struct GatewayCluster: OwnCluster, AnsweringCluster {
 
   var isProcessMember: Bool { false }
   func answer(_: FindQuery) -> FindAnswer? { nil }
-  func redirect(toCredential _: TreePath) -> FindAnswer? { nil }
+  func redirectToChildCluster(forCredential _: TreePath) -> FindAnswer? { nil }
 
   // MARK: For queries of callers
 

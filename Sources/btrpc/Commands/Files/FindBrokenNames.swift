@@ -33,7 +33,7 @@ package struct FindBrokenNames: ClientCommand {
 
   package func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
-    let report = NameCheckReport(json: self.options.json)
+    let report = BrokenNamesReport(json: self.options.json)
     try await TreeCheck(client: client, isRemoving: self.removesDanglingNames, report: report).run(path)
     guard try report.finish() else { throw ExitCode.failure }
   }
@@ -77,7 +77,7 @@ private struct NameFinding: Encodable {
 }
 
 /// Prints findings as they arrive, and counts them.
-private final class NameCheckReport: Sendable {
+private final class BrokenNamesReport: Sendable {
   private struct State {
     var array = JSONArrayWriter()
     var nameCount = 0
@@ -140,10 +140,10 @@ private final class NameCheckReport: Sendable {
 private final class TreeCheck: Sendable {
   private let client: Client
   private let removesDanglingNames: Bool
-  private let report: NameCheckReport
+  private let report: BrokenNamesReport
   private let availableTaskCount = Mutex(15)
 
-  init(client: Client, isRemoving: Bool, report: NameCheckReport) {
+  init(client: Client, isRemoving: Bool, report: BrokenNamesReport) {
     self.client = client
     self.removesDanglingNames = isRemoving
     self.report = report
