@@ -47,8 +47,8 @@ extension Filesystem {
   /// Resolves a path. Follows symbolic links on the way and, with `follow`, as the last component.
   ///
   /// - Parameters:
-  ///   - entersLastEvenIfDelegated: whether to look into the last directory although another cluster serves it. Used for files that
-  ///     the parent cluster stores, such as credentials.
+  ///   - entersLastEvenIfDelegated: whether to look into the last directory although another cluster serves it.
+  ///     Used for files that the parent cluster stores, such as credentials.
   ///   - needsMember: whether the operation needs a member of the cluster. If a directory has only gateways, this
   ///     process resolves the path itself instead of redirecting to them.
   ///   - keys: which compromised keys to replace before the path is returned.
@@ -311,7 +311,8 @@ extension Filesystem {
     return .redirected(redirection)
   }
 
-  /// Whether the caller may pass every directory above the home.
+  /// Whether the caller may pass every directory above the home. An anonymous caller must also be permitted to read
+  /// them, and gets `permissionDenied` otherwise.
   private func mayReachHome(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
     if self.home.path.isRoot { return true }
     let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute

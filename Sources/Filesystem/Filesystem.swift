@@ -248,7 +248,7 @@ package final class Filesystem: Sendable {
       self.inodes.remember(known, of: state)
       return known
     }
-    guard part.size <= RecordLimits.directoryByteCountMax else { throw .dataLoss(state.fileID, .entries) }
+    guard part.size <= RecordLimits.format1DirectoryByteCountMax else { throw .dataLoss(state.fileID, .entries) }
     var entries = DirectoryList(sectorSize: part.sectorSize)
     var offset: UInt64 = 0
     while offset < part.size {

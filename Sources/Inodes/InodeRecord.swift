@@ -323,9 +323,9 @@ package enum RecordLimits {
   package static let extendedAttributesByteCountMax = 16_384
   package static let earlierKeysMax = 256
   /// Bytes of a directory's sectors: enough for about ten million entries.
-  package static let directoryByteCountMax: UInt64 = 1 << 30
+  package static let format1DirectoryByteCountMax: UInt64 = 1 << 30
   /// Bytes of the sectors of a directory in format 2, which numbers them with 32 bits.
-  package static let directoryTreeByteCountMax: UInt64 = 1 << 44
+  package static let format2DirectoryByteCountMax: UInt64 = 1 << 44
   package static let sectorSizes = [4_096, 8_192, 16_384, 32_768, 65_536]
 }
 

@@ -133,7 +133,7 @@ extension SectorStore {
     self.reserve.refill(leaving: Self.unreservedBytesMin)
     guard self.missingReserveBytes() > 0 else { return }
     // Take the rest from free slots, after the log has released its unused segments.
-    let job = WriterJob(body: { self.refillReserve(from: &$0) }, refuse: {})
+    let job = BetweenBatchesJob(body: { self.refillReserve(from: &$0) }, refuse: {})
     if (try? self.queue.withLock { queue throws(StoreError) in try queue.append(job) }) == true { self.queue.wakeAll() }
   }
 

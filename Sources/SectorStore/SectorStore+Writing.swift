@@ -94,7 +94,7 @@ extension SectorStore {
       return
     }
     // If the store is closing, the next opening finds the file.
-    let job = WriterJob(body: { [spare] in $0.log.addSpare(spare) }, refuse: {})
+    let job = BetweenBatchesJob(body: { [spare] in $0.log.addSpare(spare) }, refuse: {})
     if (try? self.queue.withLock { queue throws(StoreError) in try queue.append(job) }) == true { self.queue.wakeAll() }
   }
 

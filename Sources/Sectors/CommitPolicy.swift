@@ -136,7 +136,7 @@ struct CommitPolicy {
         content.inlineContent.isEmpty
           && content.size
             <= (content.directoryFormat == DirectoryTree.format
-              ? RecordLimits.directoryTreeByteCountMax : RecordLimits.directoryByteCountMax)
+              ? RecordLimits.format2DirectoryByteCountMax : RecordLimits.format1DirectoryByteCountMax)
       // The record itself contains the link's target.
       case .symbolicLink:
         !content.inlineContent.isEmpty && content.size <= UInt64(RecordLimits.inlineContentByteCountMax)

@@ -53,7 +53,7 @@ struct OpenInodesTests {
     var open = OpenInodes()
     var count = 0
     while open.tryAddOrRenew(Self.open(UInt64(count) + 1), at: Self.start) { count += 1 }
-    #expect(count == LockLimits.openHandlesMax)
+    #expect(count == LockLimits.openHandlesPerClusterMax)
     let isKeptLater = open.tryAddOrRenew(Self.open(1), at: Self.start + LockLimits.lease)
     #expect(isKeptLater)
   }

@@ -697,7 +697,7 @@ public final class OpenFile: Sendable {
     return response.files
   }
 
-  /// Handles the receivedAnswer to a renewal; nil if there was none.
+  /// Handles the answer to a renewal; nil if there was none.
   func endRenewal(_ receivedAnswer: Blocktree_V1_KeptFile?, askedAt moment: ContinuousClock.Instant) {
     self.state.withLock { state in
       if let receivedAnswer, receivedAnswer.leaseMs > 0 {

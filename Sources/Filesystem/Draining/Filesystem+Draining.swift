@@ -77,7 +77,8 @@ extension Filesystem {
             try await self.performDrain(path, file, from: generation, progress)
           })
       } catch {
-        // Thaw the cluster after any error, even if an earlier run froze it: clients must not wait for the next run.
+        // Thaw the cluster after any error, even if an earlier attempt to drain it has frozen it. Otherwise, clients
+        // cannot write until the drain is retried.
         if let volume = try? await self.volumeToDrain(path, file), (try? await volume.freezeState()) == .frozen {
           try? await volume.setFreeze(.open, by: self.identity)
         }
@@ -235,7 +236,7 @@ extension Filesystem {
       {
         throw .drainRefused(.noKey)
       }
-      // An earlier run has completed the drain, except for the cleanup.
+      // An earlier attempt has completed the drain, except for the cleanup.
       progress.set(step: "removing what is left")
       try await staging.remove()
       return ""
@@ -278,7 +279,7 @@ extension Filesystem {
       progress.set(step: "copying credentials")
       try await self.runPassesUntilClean(&pass, .credentials)
     } else if try await !staging.hasLiveCopies(target) {
-      // An earlier run has retired the cluster.
+      // An earlier attempt has retired the cluster.
       progress.set(step: "comparing copies")
       try await self.runPassesUntilClean(&pass, .all)
     }

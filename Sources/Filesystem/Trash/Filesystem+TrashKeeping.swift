@@ -58,7 +58,7 @@ extension Filesystem {
     if self.hasTrashChangeReport { try await self.setTask(ClusterTrashRecord.changeID, []) }
     self.trashChangeFlag.forgetChanges()
     var scan = TrashScan(self, record.clock, makesRoom: makesRoom)
-    try await scan.run()
+    try await scan.countAndPurge()
     (record.itemCount, record.byteCount) = (scan.itemCount, scan.byteCount)
     // Count again soon, because the counts include the items that were deleted to make room.
     if makesRoom, scan.removedCount > 0 { self.trashChangeFlag.noteChange() }

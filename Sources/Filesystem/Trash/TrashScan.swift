@@ -43,10 +43,10 @@ struct TrashScan: Sendable {
     self.oldestItems = makesRoom ? OldestTrashItems() : nil
   }
 
-  /// Checks everything.
+  /// Counts the items in the trash, and deletes expired ones. With `makesRoom`, also deletes the oldest ones.
   ///
   /// - Throws: `taskStopped` when this process no longer leads.
-  mutating func run() async throws(FilesystemError) {
+  mutating func countAndPurge() async throws(FilesystemError) {
     try await self.scanDirectory(self.filesystem.homeDirectory, keptSeconds: nil, isInTrash: false, depth: 0)
     for item in self.oldestItems?.toDelete ?? [] { try await self.delete(item) }
   }

@@ -80,7 +80,7 @@ struct EntryLocationRequest: Sendable {
 }
 
 /// A job for the writing thread between batches, such as a repair. Either `body` or `refuse` is called.
-struct WriterJob: Sendable {
+struct BetweenBatchesJob: Sendable {
   var body: @Sendable (inout Writer) -> Void
   /// Called if the store is closing or closed.
   var refuse: @Sendable () -> Void
@@ -110,7 +110,7 @@ struct WriteQueue: Sendable {
   /// Requests for the locations of entries.
   var locationRequests: [EntryLocationRequest] = []
   /// Jobs to run between batches, such as repairs.
-  private var jobs: [WriterJob] = []
+  private var jobs: [BetweenBatchesJob] = []
   /// Log segments up to this entry may be used again.
   var recycleThrough: LogIndex?
   /// Whether a batch must come before the next segment is recycled.
@@ -179,7 +179,7 @@ struct WriteQueue: Sendable {
   }
 
   /// Adds a job. Returns whether the writing thread must be woken.
-  mutating func append(_ job: WriterJob) throws(StoreError) -> Bool {
+  mutating func append(_ job: BetweenBatchesJob) throws(StoreError) -> Bool {
     switch self.phase {
     case .open: break
     case .closing: throw .closed
@@ -197,7 +197,7 @@ struct WriteQueue: Sendable {
 
   enum Work {
     case lookups([EntryLocationRequest])
-    case jobs([WriterJob])
+    case jobs([BetweenBatchesJob])
     case batch([QueuedWork], room: [CheckedContinuation<Void, Never>])
     case apply(through: LogIndex)
     case recycle(LogIndex)

@@ -408,7 +408,7 @@ extension SectorStore {
     _ body: @escaping @Sendable (inout Writer) throws(StoreError) -> Value
   ) throws(StoreError) -> Value {
     let answer = ConditionLock<Result<Value, StoreError>?>(nil)
-    let job = WriterJob { writer in
+    let job = BetweenBatchesJob { writer in
       let result: Result<Value, StoreError>
       do throws(StoreError) { result = .success(try body(&writer)) } catch { result = .failure(error) }
       answer.withLock { $0 = result }

@@ -122,7 +122,7 @@ package enum LockLimits {
   package static let renewedHoldersMax = 1_024
   /// The most open file handles that the leader tracks, for all filesystem services together. A single service has far
   /// fewer.
-  package static let openHandlesMax = 131_072
+  package static let openHandlesPerClusterMax = 131_072
   /// The most open files reported for a refused commit: as many as the requests for one directory that share a commit.
   package static let reportedOpenRemovalsMax = 64
   /// The most locks that one commit may depend on.

@@ -67,8 +67,8 @@ struct OpenInodes: Sendable {
       // Identifiers of open handles are unique, so ignore one that comes with another inode.
       guard known == inode else { return true }
     } else {
-      if self.inodeByHandle.count >= LockLimits.openHandlesMax { self.removeExpired(at: now) }
-      guard self.inodeByHandle.count < LockLimits.openHandlesMax else { return false }
+      if self.inodeByHandle.count >= LockLimits.openHandlesPerClusterMax { self.removeExpired(at: now) }
+      guard self.inodeByHandle.count < LockLimits.openHandlesPerClusterMax else { return false }
       self.inodeByHandle[open.handleID] = inode
     }
     self.expiries[inode, default: [:]][open.handleID] = now + LockLimits.lease

@@ -40,7 +40,7 @@ extension SectorCluster {
       let now = self.monotonicNow()
       for open in opened {
         guard state.openInodes.tryAddOrRenew(open, at: now) else {
-          return .failure(.limitReached("open files", limit: LockLimits.openHandlesMax))
+          return .failure(.limitReached("open files", limit: LockLimits.openHandlesPerClusterMax))
         }
         if let last = state.inFlight[open.fileID.inode].last, last.record == nil, let removal = last.pending {
           awaited.removals.append(removal)

@@ -150,8 +150,8 @@ package final class SnapshotImporter: Sendable {
   }
 
   /// Imports encoded items in order. Returns the cursor up to which they are durable, and whether the last item has
-  /// arrived.
-  func add(_ items: [[UInt8]], _ number: UInt64) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
+  /// arrived. Throws `busy` if the import with this number is no longer the current one.
+  func add(_ items: [[UInt8]], toImport number: UInt64) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
     let (durable, isWhole, isRight) = try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
       guard let importing = work.importing else { throw .store(.closed) }
       var decoded: [SnapshotItem] = []
@@ -297,7 +297,7 @@ struct IncomingSnapshot: Sendable {
   func noteReceived(_ byteCount: Int) { self.importer.noteReceived(byteCount, self.importNumber) }
 
   func add(_ items: [[UInt8]]) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
-    try await self.importer.add(items, self.importNumber)
+    try await self.importer.add(items, toImport: self.importNumber)
   }
 
   func createStore() async throws { try await self.importer.finish(self.importNumber, self.header) }

@@ -85,7 +85,9 @@ package struct WatchCommand: ClientCommand {
     }
     guard !self.command.isEmpty else { throw ValidationError("With --once, name a command, after \"--\".") }
     guard self.after == nil else { throw ValidationError("With --once, the position is stored in the domain.") }
-    guard let state = self.state ?? WatchState.path(for: self.path, self.command, recursive: self.recursive) else {
+    guard
+      let state = self.state ?? WatchState.defaultFilePath(nextTo: self.path, self.command, recursive: self.recursive)
+    else {
       throw ValidationError(
         "The root directory has no directory above it for the shared file. Watch a directory in it.")
     }
@@ -115,7 +117,8 @@ package struct WatchCommand: ClientCommand {
   package func run(_ client: Client) async throws {
     try await withErrorPath(self.path.text) {
       guard let runner = Self.commandRunner else { return try await self.printChanges(client) }
-      guard self.once, let path = self.state ?? WatchState.path(for: self.path, self.command, recursive: self.recursive)
+      guard self.once,
+        let path = self.state ?? WatchState.defaultFilePath(nextTo: self.path, self.command, recursive: self.recursive)
       else {
         let (path, isRecursive) = (self.path.text, self.recursive)
         let position = self.after.flatMap { WatchPosition($0) }

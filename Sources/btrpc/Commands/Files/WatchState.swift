@@ -18,7 +18,7 @@ final class WatchState: Sendable {
 
   /// The default path of the file: next to the watched path, with a digest of the command in its name. Nil for the root
   /// directory.
-  static func path(for watched: RemotePath, _ command: [String], recursive: Bool) -> RemotePath? {
+  static func defaultFilePath(nextTo watched: RemotePath, _ command: [String], recursive: Bool) -> RemotePath? {
     guard let name = watched.name else { return nil }
     let job = ([recursive ? "recursive" : ""] + command).joined(separator: "\0")
     let digest = Digest32(sha256: Array(job.utf8)).description.prefix(8)
