@@ -11,8 +11,7 @@ extension Filesystem {
     package let file: FileInfo
     /// The directory's key, sealed to the new process; nil if the process does not host the filesystem service.
     package let readcap: (directory: TreePath, fileID: FileID, readcap: Readcap)?
-    /// The directory that holds the credential file.
-    package let directory: FileID
+    package let credentialDirectory: FileID
     /// The generation that stores new files in that directory.
     package let generation: Generation
   }
@@ -153,7 +152,8 @@ extension Filesystem {
       guard let record, let home = try await self.newestRecord(parent.fileID) else { throw .notFound }
       return JoinData(
         file: FileInfo(record), readcap: readcap.map { (directory, parent.fileID, $0) },
-        directory: parent.fileID, generation: home.attributes.part.servedByGeneration ?? parent.fileID.generation)
+        credentialDirectory: parent.fileID,
+        generation: home.attributes.part.servedByGeneration ?? parent.fileID.generation)
     }
   }
 

@@ -80,9 +80,9 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       $0.joinPackage = .with { join in
         join.rootCertificate = Data(self.bootstrapInfo.rootCertificate)
         join.credential = request.credential
-        join.directory = admission.directory.message
+        join.directory = admission.credentialDirectory.message
         join.generation = admission.generation.rawValue
-        join.above = self.filesystem.ancestorClusters(of: admission.directory).map { cluster in
+        join.above = self.filesystem.ancestorClusters(of: admission.credentialDirectory).map { cluster in
           .with {
             $0.generation = cluster.generation.rawValue
             $0.path = cluster.path.description

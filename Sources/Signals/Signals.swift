@@ -85,13 +85,13 @@ private final class SignalDispatcher: Sendable {
     guard isMade else { return }
     var thread = pthread_t()
     let dispatcher = Unmanaged.passRetained(self).toOpaque()
-    pthread_create(
+    let code = pthread_create(
       &thread, nil,
       { dispatcher in
         if let dispatcher { Unmanaged<SignalDispatcher>.fromOpaque(dispatcher).takeRetainedValue().run() }
         return nil
       }, dispatcher)
-    pthread_detach(thread)
+    if code == 0 { pthread_detach(thread) }
   }
 
   func add(_ numbers: [Int32], _ receive: @escaping @Sendable (ReceivedSignal) -> Void) {

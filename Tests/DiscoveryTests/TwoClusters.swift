@@ -66,14 +66,14 @@ final class TwoClusters: Sendable {
     _ = try await rootFilesystem.addCredential(eve.file.bytes, request)
     let admission = try await rootFilesystem.addCredential(nas.file.bytes, request)
     let place = try await rootFilesystem.resolvedPath(of: sitePath, for: InProcessDomain.owner, follow: false)
-    guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.directory) }
+    guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.credentialDirectory) }
     try await domain.withCluster(serving: sitePath, by: nas, admission, below: root) { site in
       volumes.root.set(site.generation, site)
       volumes.site.set(.root, root)
       let siteFilesystem = try await Filesystem(
         sectors: site, identity: nas.credential, keys: nas.keys, pool: domain.pool,
         home: FilesystemHome(
-          path: sitePath, fileID: admission.directory, key: key,
+          path: sitePath, fileID: admission.credentialDirectory, key: key,
           ancestors: [FilesystemHome.Cluster(generation: .root, path: .root, fileID: .rootDirectory)]),
         volumes: volumes.site, now: presentTime)
       let calls = TestCalls()

@@ -72,7 +72,7 @@ struct DelegatedSite {
     let admission = try await rootFilesystem.add(nas)
     // The directory's key, which the process would open with its readcap.
     let place = try await rootFilesystem.resolvedPath(of: Self.path, for: InProcessDomain.owner, follow: false)
-    guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.directory) }
+    guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.credentialDirectory) }
     try await domain.withCluster(serving: Self.path, by: nas, admission, below: root) { site in
       volumes.root.set(
         site.generation, GatedVolume(base: site, gate: gates.site, caller: domain.process.credential))
@@ -81,7 +81,7 @@ struct DelegatedSite {
       let another: @Sendable () async throws -> Filesystem = {
         try await Filesystem(
           sectors: site, identity: nas.credential, keys: nas.keys, pool: domain.pool,
-          home: FilesystemHome(path: Self.path, fileID: admission.directory, key: key, ancestors: ancestors),
+          home: FilesystemHome(path: Self.path, fileID: admission.credentialDirectory, key: key, ancestors: ancestors),
           volumes: volumes.site,
           neighbours: RemoteLookups(parent: {
             Redirection(directory: .root, processes: [.init(path: TestDomains.path("/node1"), addresses: [])])

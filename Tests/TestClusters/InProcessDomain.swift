@@ -80,10 +80,11 @@ package final class InProcessDomain: Certifier, Sendable {
     let store = "\(self.scratch.path)/store-\(generation.rawValue)"
     try SectorStore.create(at: store, StoreConfiguration(generation: generation.rawValue))
     let entry = CredentialEntry(
-      fileID: admission.file.fileID, directory: admission.directory, credential: process.file)
-    let bootstrap = InitialHomeData(home: ClusterHome(directory: admission.directory, path: path), members: [entry])
+      fileID: admission.file.fileID, directory: admission.credentialDirectory, credential: process.file)
+    let bootstrap = InitialHomeData(
+      home: ClusterHome(directory: admission.credentialDirectory, path: path), members: [entry])
     try await self.withCluster(at: store, process, bootstrap) { cluster in
-      try await Self.delegate(admission.directory, to: generation, root, process)
+      try await Self.delegate(admission.credentialDirectory, to: generation, root, process)
       for (group, credential) in [(cluster, self.process.credential), (root, process.credential)] {
         group.remotePrincipals.confirm(
           .init(path: credential.path, keyID: credential.keyID, kind: .process, services: [.sector, .filesystem]),

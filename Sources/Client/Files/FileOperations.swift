@@ -26,7 +26,7 @@ public struct FileResponse: Sendable {
   var result: Blocktree_V1_FilesystemResult.OneOf_Result
 }
 
-/// Bytes of a file, all of one version.
+/// The result of a read: bytes of one version of a file, and the description of that version.
 public struct FileBytes: Hashable, Sendable {
   /// The version of the file that was read.
   public var info: FileInfo

@@ -53,7 +53,7 @@ extension Filesystem {
     guard self.home.path.isRoot || place.path != self.home.path else {
       throw self.parentRedirection(upTo: place.path == path ? nil : place.path)
     }
-    try await self.requireOwner(of: known.record, caller)
+    try await self.requireFileOrRootOwner(of: known.record, caller)
     guard state.type == .directory else { throw .notDirectory }
     guard let generation = try await self.generationToDrain(state, at: place.path) else {
       throw .drainRefused(.notDelegated)

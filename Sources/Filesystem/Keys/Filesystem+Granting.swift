@@ -26,7 +26,7 @@ extension Filesystem {
     return try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       let (place, state, known, _) = try await self.resolveExistingFile(
         path, for: request.caller, follow: true, needsMember: true)
-      try await self.requireOwner(of: known.record, at: place, writer, request.caller)
+      try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
       guard state.type != .credential else { throw .wrongType }
       // A directory's key also opens other owners' files below, so only the owner of the root directory may share it.
       if withKey, state.type == .directory, try await !self.ownsRootDirectory(writer) { throw .permissionDenied }
@@ -59,7 +59,7 @@ extension Filesystem {
     return try await self.retryingPathLookup { () throws(FilesystemError) -> (info: FileInfo, task: TaskProgress?)? in
       let (place, state, known, _) = try await self.resolveExistingFile(
         path, for: request.caller, follow: true, needsMember: true)
-      try await self.requireOwner(of: known.record, at: place, writer, request.caller)
+      try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
       guard state.type != .credential else { throw .wrongType }
       if case .principal(let principal) = subject, state.type == .file {
         try await self.revokeReadcapsForVersions(of: place, from: principal, writer)
@@ -106,7 +106,7 @@ extension Filesystem {
     _ = try await self.requireMember()
     let (place, state, known, _) = try await self.resolveExistingFile(
       path, for: request.caller, follow: true, needsMember: true)
-    try await self.requireOwner(of: known.record, at: place, writer, request.caller)
+    try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
     guard state.type != .credential else { throw .wrongType }
     _ = try await self.requireKey(state, known.record, at: place, path)
     if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
@@ -134,7 +134,7 @@ extension Filesystem {
     _ = try await self.requireMember()
     let (place, state, known, _) = try await self.resolveExistingFile(
       path, for: request.caller, follow: true, needsMember: true)
-    try await self.requireOwner(of: known.record, at: place, writer, request.caller)
+    try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
     guard state.type == .directory else { throw .notDirectory }
     // The parent cluster stores the entry of the home. The root directory has none.
     guard place.parentWithinHome != nil else {
@@ -279,7 +279,7 @@ extension Filesystem {
     throw .noKey(state.fileID)
   }
 
-  private func requireOwner(
+  private func requireFileOrRootOwner(
     of record: InodeRecord, at place: ResolvedPath, _ writer: TreePath, _ caller: CallerIdentity
   ) async throws(FilesystemError) {
     try self.requirePermission([], of: record, at: place, for: caller)

@@ -173,7 +173,7 @@ extension Filesystem {
   /// owner of the path and the owner of the root directory may list them.
   package func tasks(at path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> [TaskProgress] {
     try await self.requireLeadingMember()
-    try await self.requireOwner(of: path, caller)
+    try await self.requireFileOrRootOwner(of: path, caller)
     self.loadTasks()
     return Array(self.tasks.all.filter { path.isSameOrAncestor(of: $0.record.path) }.prefix(1_000))
   }
@@ -195,7 +195,7 @@ extension Filesystem {
     try await self.requireLeadingMember()
     let (place, state, known, _) = try await self.resolveExistingFile(
       path, for: caller, follow: false, needsMember: true)
-    try await self.requireOwner(of: known.record, caller)
+    try await self.requireFileOrRootOwner(of: known.record, caller)
     // Use the path without symbolic links from here on: a changed link could lead to another owner's directory.
     let (path, file) = (place.path, state.fileID)
     self.loadTasks()
@@ -220,15 +220,15 @@ extension Filesystem {
   }
 
   /// Requires that the caller owns a file or the root directory.
-  func requireOwner(of path: TreePath, _ caller: CallerIdentity) async throws(FilesystemError) {
+  func requireFileOrRootOwner(of path: TreePath, _ caller: CallerIdentity) async throws(FilesystemError) {
     guard let principal = caller.path else { throw .permissionDenied }
     if try await self.ownsRootDirectory(principal) { return }
     let known = try await self.resolveExistingFile(path, for: caller, follow: true, needsMember: true).known
-    try await self.requireOwner(of: known.record, caller)
+    try await self.requireFileOrRootOwner(of: known.record, caller)
   }
 
   /// Requires that the caller owns the file with this record, or the root directory.
-  func requireOwner(of record: InodeRecord, _ caller: CallerIdentity) async throws(FilesystemError) {
+  func requireFileOrRootOwner(of record: InodeRecord, _ caller: CallerIdentity) async throws(FilesystemError) {
     guard let principal = caller.path else { throw .permissionDenied }
     if record.attributes.part.rules.owner == principal { return }
     guard try await self.ownsRootDirectory(principal) else { throw .permissionDenied }

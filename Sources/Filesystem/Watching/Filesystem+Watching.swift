@@ -60,7 +60,7 @@ extension Filesystem {
         while !Task.isCancelled {
           try confirm()
           if let next {
-            for part in next.split(after: watch.reportedPosition) { try await report(part) }
+            for part in next.splitAtEventLimit(previousPosition: watch.reportedPosition) { try await report(part) }
             watch.reportedPosition = next.position
           }
           // Each watch above a delegated directory begins with `unwatched`, which is not a change.
@@ -104,7 +104,7 @@ extension Filesystem {
 extension WatchReport {
   /// Splits a report with many events. Only the last part has the new position. So a caller that continues after an
   /// earlier part gets all events again, and misses none.
-  fileprivate func split(after former: [UInt8]) -> [WatchReport] {
+  fileprivate func splitAtEventLimit(previousPosition former: [UInt8]) -> [WatchReport] {
     let count = WatchLimits.eventsPerReportMax
     guard self.events.count > count else { return [self] }
     return stride(from: 0, to: self.events.count, by: count).map { start in

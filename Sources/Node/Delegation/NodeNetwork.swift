@@ -125,8 +125,8 @@ final class KnownProcesses: Sendable {
     return verified.agreementKey
   }
 
-  /// Replaces the known processes in a directory by those that another process has named. Does nothing if too many
-  /// directories are known already.
+  /// Replaces the known processes in a directory by those that another process has named. Ignores a new directory
+  /// if too many are known already.
   func setProcesses(_ processes: [KnownProcess], in directory: TreePath) {
     self.state.withLock { state in
       guard state.ancestors[directory] != nil || state.ancestors.count < Self.directoryCountMax else { return }

@@ -430,7 +430,7 @@ struct AppliedState: Sendable {
 
   /// Where to continue to remove truncated groups from the index; nil if nothing can be done now. The index must have
   /// the truncation first, because it then has all groups that this affects. Pinned versions may need the groups.
-  var nextTruncatedGroups: (inode: UInt64, after: BlockGroupKey?)? {
+  var nextRemovableTruncatedGroups: (inode: UInt64, after: BlockGroupKey?)? {
     guard !self.truncations.isEmpty, self.frozen == nil else { return nil }
     let next = self.truncations.first { inode, pending in
       self.active.truncations[inode] == nil && !self.arePinned(pending, of: inode)
@@ -439,7 +439,7 @@ struct AppliedState: Sendable {
   }
 
   /// Whether a checkpoint would begin or continue to remove truncated groups.
-  var canRemoveTruncatedGroups: Bool { !self.active.truncations.isEmpty || self.nextTruncatedGroups != nil }
+  var canRemoveTruncatedGroups: Bool { !self.active.truncations.isEmpty || self.nextRemovableTruncatedGroups != nil }
 
   /// Whether the next checkpoints free slots of truncated groups.
   var isRemovingTruncatedGroups: Bool {

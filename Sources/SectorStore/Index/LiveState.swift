@@ -72,7 +72,7 @@ final class LiveState: Sendable {
   /// index. Reads at most `countMax` groups. Must run on the checkpointing thread.
   func removeTruncatedGroups(countMax: Int) throws(StoreError) {
     var remaining = countMax
-    while remaining > 0, let (inode, last) = self.state.withLock({ $0.nextTruncatedGroups }) {
+    while remaining > 0, let (inode, last) = self.state.withLock({ $0.nextRemovableTruncatedGroups }) {
       let rows = try self.index.blockGroups(inode: inode, after: last, countMax: remaining)
       self.state.withLock { $0.removeTruncatedGroups(rows, of: inode, isAtEnd: rows.count < remaining) }
       remaining -= max(rows.count, 1)

@@ -18,8 +18,8 @@ final class DirectClientCall: HTTP2Call {
     self.port = StreamPort(stream, on: eventLoop)
     self.initialMetadata = acceptance
     self.end = end
-    // This closure keeps the call alive until the receiver has taken all messages: the stream may end before. `finishCall`
-    // removes it.
+    // This closure keeps the call alive until the receiver has taken all messages: the stream may end before.
+    // `finishCall` removes it.
     self.port.onDelivery = { self.endOnFailureOrDelivery() }
   }
 

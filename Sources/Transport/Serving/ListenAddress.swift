@@ -21,7 +21,7 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
   /// Reads `host:port` or `[v6]:port`.
   package init(parsing text: String) throws(TrustError) {
     if text.hasSuffix(":0") {
-      // Check the rest of the text with a valid port.
+      // `NetworkAddress` rejects port 0, which means any free port. So parse the host with port 1.
       let address = try NetworkAddress(parsing: text.dropLast() + "1")
       self.init(host: address.host, port: 0)
     } else {

@@ -167,7 +167,7 @@ package enum ErrorText {
     switch cause {
     case "NOT_DELEGATED":
       "the directory has no cluster of its own; to remove processes that are still in it, use 'btrpc process remove'"
-    // Processes of earlier releases also report this if only credentials are left.
+    // Earlier releases also report NESTED if a subdirectory has only credentials of processes left.
     case "NESTED":
       "a directory below it has processes of its own; drain that directory first, and then remove its processes with "
         + "'btrpc process remove'; see 'btrpc process list'"

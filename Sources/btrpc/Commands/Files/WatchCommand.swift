@@ -31,7 +31,7 @@ package struct WatchCommand: ClientCommand {
       With --once, start the same command on several machines. Only one of them runs the command for each change. If \
       that machine fails, another one continues. If no machine was watching for a while, the next one to start handles \
       the changes since then. If a machine fails while the command runs, the command runs again on another one. The \
-      machines share a file next to the watched path, .btrpc-watch-NAME, unless --state names another file.
+      machines share a file next to the watched path, .btrpc-watch-NAME-…, unless --state names another file.
 
       EXAMPLES:
         btrpc watch /inbox
