@@ -21,7 +21,7 @@ package protocol FUSEFilesystem: Sendable {
   /// ``FUSERequestLimits/timeout``. Called on the event loop, so it must not block.
   ///
   /// - Parameter unique: the id of an unanswered request.
-  func progress(of unique: UInt64) -> UInt64
+  func transferCounter(ofRequest unique: UInt64) -> UInt64
 
   /// Takes back lookups of nodes that the kernel has forgotten. Called on the event loop, so it must not block.
   func forget(_ nodes: [FUSEForgottenNode])
@@ -31,7 +31,7 @@ extension FUSEFilesystem {
   package func timeoutReply(to request: FUSERequest) -> FUSEReply { .failed(EIO) }
 
   /// The default for filesystems without progress information.
-  package func progress(of unique: UInt64) -> UInt64 { 0 }
+  package func transferCounter(ofRequest unique: UInt64) -> UInt64 { 0 }
 }
 
 /// Lookups of a node that the kernel takes back.

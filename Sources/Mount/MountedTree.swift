@@ -150,7 +150,9 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     }
   }
 
-  package func progress(of unique: UInt64) -> UInt64 { self.progress.withLock { $0[unique] }?.connectionByteCount ?? 0 }
+  package func transferCounter(ofRequest unique: UInt64) -> UInt64 {
+    self.progress.withLock { $0[unique] }?.connectionByteCount ?? 0
+  }
 
   /// Handles a request, and tracks the progress of its transfers meanwhile.
   func withProgressTracking<Result>(_ request: FUSERequest, _ body: () async -> Result) async -> Result {

@@ -11,7 +11,7 @@ internal import Trust
 // Waiting for a store.
 extension Node {
   /// Waits until the cluster makes this process a member and sends it a snapshot.
-  func waitForMembership(_ context: NodeContext, _ storage: MemberStorage) async throws {
+  func serveWithoutStore(_ context: NodeContext, _ storage: MemberStorage) async throws {
     let identity = context.identity
     let own = identity.credential.path
     // Admit each process of the same directory. Without a store, this process cannot know which of them were removed.

@@ -152,7 +152,7 @@ package struct Node: Sendable {
         if place.hasStore {
           try await self.serveAsMember(context, storage)
         } else {
-          try await self.waitForMembership(context, storage)
+          try await self.serveWithoutStore(context, storage)
         }
       } catch {
         try await self.replaceDamagedStore(error, context, storage)

@@ -60,7 +60,7 @@ struct SocketKeepalive {
       let next = NIODeadline.uptimeNanoseconds((count + 1) * interval)
       channel.eventLoop.assumeIsolated().scheduleTask(deadline: next) { [weak channel] in
         guard let channel else { return }
-        TCPInfo.of(channel).assumeIsolated().whenSuccess { info in
+        KernelTCPInfoLayout.of(channel).assumeIsolated().whenSuccess { info in
           if info.isPeerBufferFull != isPatient {
             self.setAcknowledgementTimeoutDisabled(info.isPeerBufferFull, on: channel)
           }
@@ -76,12 +76,14 @@ struct SocketKeepalive {
   /// The number of bytes given to the kernel is not enough to see progress: its buffer may hold megabytes, which take
   /// long on a slow connection.
   static func acknowledgedByteCount(of channel: any Channel) -> EventLoopFuture<UInt64?> {
-    TCPInfo.of(channel).map { $0.acknowledgedByteCount > 0 ? $0.acknowledgedByteCount : nil }.recover { _ in nil }
+    KernelTCPInfoLayout.of(channel).map { $0.acknowledgedByteCount > 0 ? $0.acknowledgedByteCount : nil }.recover { _ in
+      nil
+    }
   }
 }
 
 /// The beginning of the kernel's `struct tcp_info`, up to `tcpi_bytes_acked`. The C library's version may be shorter.
-struct TCPInfo: Sendable {
+struct KernelTCPInfoLayout: Sendable {
   private typealias Words = (UInt32, UInt32, UInt32, UInt32)
 
   private var unusedStates: (UInt8, UInt8, UInt8) = (0, 0, 0)
@@ -107,7 +109,7 @@ struct TCPInfo: Sendable {
   }
 
   /// Fails where the kernel does not provide the information.
-  static func of(_ channel: any Channel) -> EventLoopFuture<TCPInfo> {
+  static func of(_ channel: any Channel) -> EventLoopFuture<KernelTCPInfoLayout> {
     #if os(Linux)
       if let provider = channel as? any SocketOptionProvider {
         return provider.unsafeGetSocketOption(level: .tcp, name: NIOBSDSocket.Option(rawValue: CInt(TCP_INFO)))

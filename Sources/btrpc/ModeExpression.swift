@@ -87,12 +87,12 @@ package struct ModeExpression: ExpressibleByArgument, Hashable, Sendable {
   private static func apply(_ change: Change, to bits: UInt16, isDirectory: Bool) -> UInt16 {
     var permission = change.permission
     if change.hasConditionalExecute, isDirectory || bits & 0o111 != 0 { permission |= 1 }
-    if change.copied != 0 { permission |= bits >> self.shift(change.copied) & 7 }
+    if change.copied != 0 { permission |= bits >> self.bitOffset(ofClass: change.copied) & 7 }
     var wanted: UInt16 = change.hasSticky ? 0o1000 : 0
     var touched: UInt16 = change.hasSticky ? 0o1000 : 0
     for part in [4, 2, 1] as [UInt16] where change.classes & part != 0 {
-      wanted |= permission << self.shift(part)
-      touched |= 7 << self.shift(part)
+      wanted |= permission << self.bitOffset(ofClass: part)
+      touched |= 7 << self.bitOffset(ofClass: part)
       let setID: UInt16 = part == 4 ? 0o4000 : part == 2 ? 0o2000 : 0
       if change.hasSetID { wanted |= setID }
       touched |= setID
@@ -104,5 +104,5 @@ package struct ModeExpression: ExpressibleByArgument, Hashable, Sendable {
     }
   }
 
-  private static func shift(_ part: UInt16) -> UInt16 { part == 4 ? 6 : part == 2 ? 3 : 0 }
+  private static func bitOffset(ofClass part: UInt16) -> UInt16 { part == 4 ? 6 : part == 2 ? 3 : 0 }
 }

@@ -137,7 +137,7 @@ struct SpliceTests {
     let end = try #require(pair.ends.first { $0.remoteAddress == pair.right.localAddress })
     // The kernel probes a full receiver after 0.2 seconds, then after twice as long each time.
     try await eventually {
-      guard let info = try? await TCPInfo.of(end).get() else { return true }
+      guard let info = try? await KernelTCPInfoLayout.of(end).get() else { return true }
       return info.backoffCount >= 5
     }
     #expect(end.isActive)

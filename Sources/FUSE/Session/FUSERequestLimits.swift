@@ -2,7 +2,8 @@
 
 /// Limits for concurrent requests, and their timeout.
 package struct FUSERequestLimits: Hashable, Sendable {
-  /// Timeout of a request, counted from its arrival or from its last progress; see ``FUSEFilesystem/progress(of:)``.
+  /// Timeout of a request, counted from its arrival or from its last progress; see
+  /// ``FUSEFilesystem/transferCounter(ofRequest:)``.
   /// After that, the program gets EIO, and the task is cancelled. Waiting for a lock has no timeout.
   package var timeout: Duration
   /// Maximum number of requests in progress. Further requests stay with the kernel.

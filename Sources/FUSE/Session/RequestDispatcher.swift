@@ -185,7 +185,8 @@ final class RequestDispatcher: Sendable {
   private func checkTimeouts() {
     let now = NIODeadline.now()
     let limited = self.state.withLock { $0.requests.requestsWithDeadline }
-    let progress = Dictionary(uniqueKeysWithValues: limited.map { ($0, self.filesystem.progress(of: $0)) })
+    let progress = Dictionary(
+      uniqueKeysWithValues: limited.map { ($0, self.filesystem.transferCounter(ofRequest: $0)) })
     let (late, doubtful) = self.state.withLock { state in
       // This program was stopped meanwhile. Extend the deadlines, or waiting programs would get errors without a cause.
       if let planned = state.scheduledCheck?.at, now - planned > Self.processPauseThreshold {

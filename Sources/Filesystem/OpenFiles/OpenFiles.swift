@@ -47,7 +47,7 @@ package final class OpenFiles: Sendable {
     var isIdle: Bool { self.entries.isEmpty && self.maintenanceSchedules.isEmpty }
   }
 
-  /// The next run of a maintenance job.
+  /// Whether a maintenance job is running, or when it is due next. A running job is not started again.
   private enum MaintenanceSchedule {
     case underWay
     case due(Instant)

@@ -31,7 +31,9 @@ package final class CountedFilesystem<Tree: DomainTree>: FUSEFilesystem {
 
   package func timeoutReply(to request: FUSERequest) -> FUSEReply { self.filesystem.timeoutReply(to: request) }
 
-  package func progress(of unique: UInt64) -> UInt64 { self.filesystem.progress(of: unique) }
+  package func transferCounter(ofRequest unique: UInt64) -> UInt64 {
+    self.filesystem.transferCounter(ofRequest: unique)
+  }
 
   package func reply(to request: FUSERequest) async -> FUSEReply {
     if request.node == .root, case .getxattr(let name) = request.operation {

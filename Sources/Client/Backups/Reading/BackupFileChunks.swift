@@ -74,8 +74,8 @@ final class BackupFileChunks: BackupChunkSource {
       guard var parts = try await self.reportingDamage(at: position, { try await self.parts(atOrAfter: position) })
       else { return nil }
       do {
-        guard let (first, skipped) = try await self.nextPartWithItemStart(&parts) else { return nil }
-        var items = first.message.items.dropFirst(skipped)
+        guard let (first, byteCountBeforeItem) = try await self.nextPartWithItemStart(&parts) else { return nil }
+        var items = first.message.items.dropFirst(byteCountBeforeItem)
         if items.isEmpty {
           guard let next = try await parts.next() else { return nil }
           items = next.message.items
@@ -98,10 +98,10 @@ final class BackupFileChunks: BackupChunkSource {
   func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
     try await self.reportingDamage(at: position) {
       guard var parts = try await self.parts(atOrAfter: position),
-        let (first, skipped) = try await self.nextPartWithItemStart(&parts)
+        let (first, byteCountBeforeItem) = try await self.nextPartWithItemStart(&parts)
       else { return nil }
       var items = ItemAssembler()
-      try items.add(first.message.items.dropFirst(skipped), first.message.itemByteCounts)
+      try items.add(first.message.items.dropFirst(byteCountBeforeItem), first.message.itemByteCounts)
       var end = self.end
       while true {
         let previousDigest = parts.previousDigest
@@ -131,7 +131,7 @@ final class BackupFileChunks: BackupChunkSource {
   /// Reads parts until one tells where an item begins. Returns this part, and the number of bytes before the item.
   private func nextPartWithItemStart(
     _ parts: inout BackupFilePartReader
-  ) async throws -> (BackupFilePart, skipped: Int)? {
+  ) async throws -> (BackupFilePart, byteCountBeforeItem: Int)? {
     while true {
       let previousDigest = parts.previousDigest
       guard let part = try await parts.next() else { return nil }
