@@ -628,7 +628,7 @@ extension ReplicaDriver: LogOwner {
       state.lastApplyProgressAt = MonotonicClock.now.nanoseconds
       for entry in entries {
         state.applied = entry.index.rawValue
-        guard let waiting = state.waiting.removeValue(forKey: entry.index.rawValue) else { continue }
+        guard let waiting = state.proposalsByIndex.removeValue(forKey: entry.index.rawValue) else { continue }
         let result: Result<StoreLogIndex, StoreError> =
           waiting.term == entry.term ? entry.result.map { entry.index } : .failure(.leadershipLost)
         deferredWork.results.append((waiting.pending, result))
