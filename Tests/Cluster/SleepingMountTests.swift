@@ -56,7 +56,7 @@ struct SleepingMountTests {
         for member in cluster.members { cluster.pause(member) }
         try note("evening")
         try await eventually("a program waits") { try await Self.waitingCount(folder) > 0 }
-        mount.stop()
+        mount.signal(SIGSTOP)
         let evening = ContinuousClock.now
         try await cluster.silence(place)
         for member in cluster.members { await cluster.kill(member) }
