@@ -35,7 +35,8 @@ extension ClusterClient {
         do {
           try await file.writeReturningTotalBytes(first)
           while let message = try await messages.next(isolation: #isolation) {
-            progress?(try await file.writeReturningTotalBytes(message))
+            let byteCount = try await file.writeReturningTotalBytes(message)
+            progress?(byteCount)
           }
           return try await file.finish()
         } catch {
