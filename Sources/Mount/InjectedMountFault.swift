@@ -9,6 +9,10 @@ package enum InjectedMountFault: String, CaseIterable, Hashable, Sendable {
   case mergeDistantWrites
   /// Writes with `O_SYNC` return before they are stored.
   case ignoreSyncFlag
+  /// A kept folder tries changes although it knows that no process can be reached.
+  case changeKeptFolders
+  /// A fault of an earlier version: a kept file that was replaced could not be read until the new one was copied.
+  case dropReplacedCopies
 
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }

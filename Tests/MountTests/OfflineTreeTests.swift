@@ -191,6 +191,43 @@ struct OfflineTreeTests {
     }
   }
 
+  @Test("A replaced file stays readable until the new one is copied")
+  func replacedFile() async throws {
+    let kept = try KeptDomain()
+    try await kept.write("one", to: "/a")
+    try await kept.synchronized { _ in
+      try await kept.write("two", to: "/new")
+      try await kept.domain.rename(TreePath(parsing: "/new"), to: TreePath(parsing: "/a"), replaces: true)
+      kept.domain.hold("file.read")
+      defer { kept.domain.release("file.read") }
+      kept.report(try kept.event(.changed, "/a"))
+      try await eventually { kept.domain.heldCount("file.read") == 1 }
+      #expect(try await kept.keeps("one", at: "/a"))
+
+      // The next mount reads the directory from the disk, and begins with a cleanup.
+      let reopened = OfflineCopy(kept.copy.store, of: .root)
+      #expect(try reopened.removeUnused(abandoning: []).removedCount == 0)
+      let (content, _) = try await reopened.open(PathAndFileID(TreePath(parsing: "/a")))
+      #expect(try content.read(at: 0, count: 10) == Array("one".utf8))
+
+      kept.domain.release("file.read")
+      try await eventually { try await kept.keeps("two", at: "/a") }
+    }
+  }
+
+  @Test("A file is deleted from the copy if the user may not read the file that replaces it")
+  func replacedByClosedFile() async throws {
+    let kept = try KeptDomain()
+    try await kept.write("one", to: "/a")
+    try await kept.synchronized { _ in
+      try await kept.write("two", to: "/new")
+      _ = try await kept.domain.setAttributes(TreePath(parsing: "/new"), AttributeChanges(mode: 0))
+      try await kept.domain.rename(TreePath(parsing: "/new"), to: TreePath(parsing: "/a"), replaces: true)
+      kept.report(try kept.event(.changed, "/a"))
+      try await eventually { try await !kept.keeps("one", at: "/a") }
+    }
+  }
+
   @Test("Files beyond the limit are reported, and all others are kept")
   func limit() async throws {
     let kept = try KeptDomain(limit: 20_000)

@@ -24,7 +24,7 @@ extension DomainMount {
   private static var probeTimeout: Duration { .seconds(5) }
 
   /// Calls `body` with a tree that uses the copy when no process can be reached. Keeps the copy up to date meanwhile.
-  func withOfflineTree<Result>(
+  package func withOfflineTree<Result>(
     _ client: Client, _ offline: OfflineMountOptions, _ backgroundWork: BackgroundWork,
     note: @escaping @Sendable (String) -> Void,
     _ body: (OfflineTree<ClientTree>, @escaping @Sendable () -> OfflineStatus) async throws -> Result

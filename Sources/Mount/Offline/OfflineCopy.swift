@@ -112,9 +112,9 @@ package final class OfflineCopy: Sendable {
       }
       return DirectoryPage(
         entries: try directory.entries.map { name, entry in
-          DirectoryEntry(
-            name: name.description, id: entry.id, type: entry.type, info: includesInfo ? try self.item(entry).info : nil
-          )
+          let shown = includesInfo || entry.replacedID != nil ? try self.item(entry) : nil
+          return DirectoryEntry(
+            name: name.description, id: shown?.id ?? entry.id, type: entry.type, info: includesInfo ? shown?.info : nil)
         })
     }
   }
@@ -161,6 +161,10 @@ package final class OfflineCopy: Sendable {
   }
 
   private func item(_ entry: OfflineDirectory.Entry) throws -> Item {
+    if let id = entry.replacedID, !self.store.contains(.content(entry.id)), let content = try self.store.content(of: id)
+    {
+      return Item(id: id, info: content.info)
+    }
     var info = entry.info
     if entry.type == .directory {
       info = self.cache.withLock { $0.directories[entry.id]?.info } ?? info
@@ -184,7 +188,9 @@ package final class OfflineCopy: Sendable {
   }
 
   /// Counts the files in all directories of the copy, and removes objects that are in none of them. Blocks.
-  func removeUnused() throws -> FileCounts {
+  ///
+  /// - Parameter abandoned: files that will not be copied. The files that they have replaced are removed, too.
+  func removeUnused(abandoning abandoned: Set<FileID>) throws -> FileCounts {
     var (fileCounts, names, seen) = (FileCounts(), Set<String>(), Set<FileID>())
     guard let root = try self.rootID() else { return fileCounts }
     names.insert(self.store.fileName(of: .root))
@@ -194,6 +200,9 @@ package final class OfflineCopy: Sendable {
       guard let directory = try self.directory(id) else { continue }
       names.insert(self.store.fileName(of: .directory(id)))
       for entry in directory.entries.values {
+        if let replaced = entry.replacedID, !abandoned.contains(entry.id), !self.store.contains(.content(entry.id)) {
+          names.insert(self.store.fileName(of: .content(replaced)))
+        }
         if entry.type == .directory {
           queue.append(entry.id)
         } else if entry.hasContent, seen.insert(entry.id).inserted {

@@ -14,6 +14,8 @@ struct OfflineDirectory: Hashable, Sendable {
     var sameContentVersion: UInt64 = 0
     /// The target of a symbolic link.
     var linkTarget: String?
+    /// The file that had this name before. The copy shows it until the content of the present file has arrived.
+    var replacedID: FileID?
 
     /// Whether the file has content to copy.
     var hasContent: Bool { self.type != .directory && self.type != .symbolicLink }
@@ -40,6 +42,13 @@ struct OfflineDirectory: Hashable, Sendable {
       writer.write(entry.sameContentVersion)
       writer.write(entry.linkTarget ?? "")
     }
+    // Replaced files come last, so that directories without any have the format of earlier releases.
+    for (name, entry) in self.entries {
+      guard let id = entry.replacedID else { continue }
+      writer.write(bytes: name.bytes)
+      writer.write(id.generation)
+      writer.write(id.inode)
+    }
     return writer.bytes
   }
 
@@ -58,6 +67,10 @@ struct OfflineDirectory: Hashable, Sendable {
       entry.linkTarget = target.isEmpty ? nil : target
       self.entries[name] = entry
     }
-    try reader.requireAtEnd()
+    while !reader.isAtEnd {
+      let name = try PathComponent(bytes: reader.bytes(countMax: PathComponent.byteCountMax))
+      let id = FileID(generation: try reader.integer(), inode: try reader.integer())
+      self.entries[name]?.replacedID = id
+    }
   }
 }

@@ -20,6 +20,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     var fileCounts = OfflineCopy.FileCounts()
     /// Files that do not fit.
     var tooLarge: Set<FileID> = []
+    /// Files that the user may not read, since the last cleanup.
+    var refused: Set<FileID> = []
     /// Whether the log already says why files do not fit.
     var hasLoggedLackOfSpace = false
     var upToDateAt: Timestamp?
@@ -244,6 +246,11 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         }
         guard entry.hasContent, let info = entry.info else { continue }
         let version = try self.copy.store.content(of: entry.id)?.info.version
+        if version == nil, let replaced = self.copiedFile(of: former?.entries[name]) {
+          directory.entries[name]?.replacedID = replaced
+          // If only one of the two files fits, the cleanup makes room for the new one.
+          self.state.withLock { $0.work.needsCleanup = true }
+        }
         let same = version.flatMap { version in
           self.state.withLock { state in
             state.work.sameContentVersion(version, info, former: former?.entries[name], in: listed.info.id)
@@ -265,6 +272,12 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         for transfer in transfers { state.work.add(transfer, isUrgent: !listing.isRecursive) }
       }
     }
+  }
+
+  /// The file whose content the copy shows for an entry; nil for none. Blocks.
+  private func copiedFile(of entry: OfflineDirectory.Entry?) -> FileID? {
+    guard let entry, !InjectedMountFault.dropReplacedCopies.isEnabled else { return nil }
+    return [entry.id, entry.replacedID].compactMap { $0 }.first { self.copy.store.contains(.content($0)) }
   }
 
   // MARK: Files
@@ -290,7 +303,10 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     } catch {
       if Self.isRefusal(error) {
         _ = try? await LocalFile.onThread { self.copy.store.remove(.content(transfer.id)) }
-        self.state.withLock { $0.work.needsCleanup = true }
+        self.state.withLock { state in
+          state.refused.insert(transfer.id)
+          state.work.needsCleanup = true
+        }
       } else if await self.isTemporary(error) {
         retry = transfer
       } else {
@@ -373,9 +389,13 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   /// - Returns: whether anything was removed.
   @discardableResult
   private func cleanUp() async -> Bool {
-    self.state.withLock { $0.work.needsCleanup = false }
+    let abandoned = self.state.withLock { state -> Set<FileID> in
+      state.work.needsCleanup = false
+      defer { state.refused = [] }
+      return state.refused.union(state.tooLarge)
+    }
     do {
-      let fileCounts = try await LocalFile.onThread { try self.copy.removeUnused() }
+      let fileCounts = try await LocalFile.onThread { try self.copy.removeUnused(abandoning: abandoned) }
       self.state.withLock { $0.fileCounts = fileCounts }
       return fileCounts.removedCount > 0
     } catch {
