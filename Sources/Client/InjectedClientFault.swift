@@ -13,6 +13,8 @@ package enum InjectedClientFault: String, CaseIterable, Hashable, Sendable {
   case forgetFormerWrites
   /// Copies in another cluster have the mode of the original before they have its group.
   case openCopiesEarly
+  /// Files that are copied out of a backup lack their last byte.
+  case shortenFilesFromBackups
 
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }

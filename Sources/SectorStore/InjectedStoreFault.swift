@@ -7,6 +7,8 @@ private import Glibc
 package enum InjectedStoreFault: String, CaseIterable, Hashable, Sendable {
   /// A fault of an earlier version: a log entry that replaced another one was applied before its blocks were written.
   case applyReplacedEntriesEarly
+  /// Changes are accepted although they exceed a limit on space.
+  case ignoreSpaceLimits
 
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }

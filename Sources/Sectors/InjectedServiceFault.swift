@@ -15,7 +15,7 @@ package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   case forgetLocksOnFailover, restartFencingTokens, endLocksEarly, grantConflictingLocks
   // Faults in permissions
   case writeWithoutPermission, passClosedDirectories, changeNamesWithoutPermission, listTrashOfOthers
-  case admitRemovedCallers
+  case admitRemovedCallers, openVersionsOfClosedFiles
   // Faults in processes
   case keepFormerAddress, keepSupersededData
   // Faults between clusters

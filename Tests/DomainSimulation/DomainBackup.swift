@@ -4,6 +4,7 @@ import BlocktreeClient
 import Synchronization
 
 /// A backup that is made while people work. At the end of the world, the domain loses its disks, and is restored.
+/// Then `btrpc backup get` copies single files out of the backup.
 final class DomainBackup: DomainChange {
   private let cluster: SimulatedCluster
   private let supervisor: Supervisor
@@ -14,6 +15,8 @@ final class DomainBackup: DomainChange {
   private let end = Mutex<UInt64?>(nil)
 
   private static let path = "backup"
+  private static let attemptsMax = 3
+  private static let copiedFilesMax = 2
   private static let timeout = Duration.seconds(100)
 
   init(_ cluster: SimulatedCluster, _ supervisor: Supervisor, _ people: [Person], _ transcript: Transcript) {
@@ -22,7 +25,14 @@ final class DomainBackup: DomainChange {
   }
 
   func run(during work: Workload, hasFaults _: Bool) async throws {
-    await WorldTime.pass(self.random.duration(0...1000))
+    // An interrupted backup is not retried by the client.
+    for _ in 0..<Self.attemptsMax where self.end.withLock({ $0 }) == nil {
+      await WorldTime.pass(self.random.duration(0...1000))
+      try await self.makeBackup(during: work)
+    }
+  }
+
+  private func makeBackup(during work: Workload) async throws {
     try await self.transcript.attempt("make a backup", on: "cluster", by: self.owner) {
       let backup = Task { _ = try await self.owner.client.cluster.backup(toFile: Self.path) }
       let alarm = Task {
@@ -53,10 +63,30 @@ final class DomainBackup: DomainChange {
     try await Person.withNewClient(of: self.owner) { owner in
       await RecoveryCheck(owner: owner, transcript: self.transcript).waitForHealth()
       try await self.transcript.attempt("use the restored domain", on: "cluster", by: owner) {
-        try await work.noteFormerFiles(owner, until: end)
+        let files = try await work.noteFormerFiles(owner, until: end)
         try await owner.client.makeDirectory("/restored")
+        var random = self.random
+        let chosen = files.sorted { $0.key.description < $1.key.description }.shuffled(using: &random)
+        for (file, values) in chosen.prefix(Self.copiedFilesMax) { try await self.get(file, expecting: values) }
       }
     }
     self.transcript.end(event)
+  }
+
+  /// Copies a file out of the backup.
+  ///
+  /// - Parameter values: its content in the restored domain. The workload checks that the file once had this content.
+  private func get(_ file: TreeModel.FilePath, expecting values: [UInt64]) async throws {
+    let copy = "copy" + file.description.replacing("/", with: "-")
+    let event = self.transcript.begin("get \(file) from the backup", by: self.owner.name, on: "cluster")
+    defer { self.transcript.end(event) }
+    let program = try self.cluster.startClient(["backup", "get", Self.path, file.description, copy], name: "get")
+    await self.transcript.expect("btrpc backup get ends", within: Self.timeout) { program.hasEnded }
+    guard program.status == 0 else {
+      return self.transcript.report("\(file) was not copied from the backup: \(try text(of: "get.err"))", on: "cluster")
+    }
+    let bytes = try contents(of: copy)
+    guard FileRecord.values(in: bytes) != values else { return }
+    self.transcript.report("the \(bytes.count) bytes of \(file) from the backup are not \(values)", on: "cluster")
   }
 }

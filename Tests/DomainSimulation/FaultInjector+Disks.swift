@@ -24,6 +24,7 @@ extension FaultInjector {
       let members = self.random.chance(30) ? Array(0..<SimulatedCluster.memberCount) : [member]
       let freeSpace = self.random.number(0...self.random.element(of: [100_000, 100_000_000]))
       let names = members.map(self.name).joined(separator: ", ")
+      self.transcript.noteFullDisk()
       await self.inject("leave \(freeSpace) bytes on the disk of \(names)", for: length) {
         for member in members { self.disk(of: member).setFreeSpace(freeSpace) }
         return { for member in members { self.disk(of: member).setFreeSpace(nil) } }

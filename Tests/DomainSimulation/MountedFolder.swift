@@ -8,7 +8,7 @@ import Trust
 
 /// A mounted folder without a kernel. Sends the requests that a kernel would send for programs.
 struct MountedFolder: Sendable {
-  let filesystem: MountedTree<ClientTree>
+  let filesystem: any FUSEFilesystem
   private let client: Client
   private let requestNumbers = Counter()
 
@@ -20,12 +20,31 @@ struct MountedFolder: Sendable {
   /// Runs `body` with the root directory of the client's domain.
   static func with<Value>(_ client: Client, _ body: (MountedFolder) async throws -> Value) async throws -> Value {
     let backgroundWork = BackgroundWork()
+    return try await self.with(ClientTree(client, backgroundWork), at: .root, client, backgroundWork, body)
+  }
+
+  /// Runs `body` with a directory that is mounted as by `btrpc mount --keep`, and with the status of its copy.
+  static func withKept(
+    _ client: Client, _ copy: OfflineCopy,
+    _ body: (MountedFolder, @escaping @Sendable () -> OfflineStatus) async throws -> Void
+  ) async throws {
+    let backgroundWork = BackgroundWork()
+    let mount = DomainMount(copy.root, at: "/domain", timeout: Person.timeout)
+    let options = OfflineMountOptions(copy, ClientConfiguration(timeout: Person.timeout))
+    try await mount.withOfflineTree(client, options, backgroundWork, note: { _ in }) { tree, status in
+      try await self.with(tree, at: copy.root, client, backgroundWork) { try await body($0, status) }
+    }
+  }
+
+  private static func with<Tree: DomainTree, Value>(
+    _ tree: Tree, at root: TreePath, _ client: Client, _ backgroundWork: BackgroundWork,
+    _ body: (MountedFolder) async throws -> Value
+  ) async throws -> Value {
     let caller = client.profile.caller?.credential.identity ?? .anonymous
     let options = MountedTreeOptions(
-      root: .root, folder: Array("/domain".utf8),
+      root: root, folder: Array("/domain".utf8),
       ownership: Ownership(caller: caller, uid: Self.user, gid: Self.user), cacheSize: MemoryCacheSize(mebibytes: 16))
-    let filesystem = MountedTree(
-      ClientTree(client, backgroundWork), options, backgroundWork, tellKernel: { _ in }, note: { _ in })
+    let filesystem = MountedTree(tree, options, backgroundWork, tellKernel: { _ in }, note: { _ in })
     return try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { await backgroundWork.run() }
       let maintenance = Task { await filesystem.flushAndRecoverPeriodically() }
@@ -42,7 +61,7 @@ struct MountedFolder: Sendable {
     }
   }
 
-  private init(filesystem: MountedTree<ClientTree>, client: Client) {
+  private init(filesystem: any FUSEFilesystem, client: Client) {
     (self.filesystem, self.client) = (filesystem, client)
   }
 
@@ -205,9 +224,11 @@ extension BlocktreeError {
       case EEXIST: (.alreadyExists, .alreadyExists)
       case EACCES, EPERM: (.permissionDenied, .permissionDenied)
       case ESTALE: (.aborted, nil)
-      case EBUSY, EINTR, EIO, ENOSPC: (.unavailable, nil)
+      case EBUSY, EINTR, EIO, ENETUNREACH, ENOSPC: (.unavailable, nil)
       default: (.internalError, nil)
       }
-    self.init(code: code, reason: reason, message: "\(String(cString: strerror(number))) in a mounted folder")
+    self.init(
+      code: code, reason: reason, message: "\(String(cString: strerror(number))) in a mounted folder",
+      metadata: ["errno": "\(number)"])
   }
 }

@@ -157,12 +157,14 @@ final class SimulatedCluster: Sendable {
   func process(_ member: Int) -> SimulatedProcess { self.processes.withLock { $0[member] } }
 }
 
-func text(of path: String) throws -> String {
+func text(of path: String) throws -> String { String(decoding: try contents(of: path), as: UTF8.self) }
+
+func contents(of path: String) throws -> [UInt8] {
   guard let file = fopen(path, "r") else { throw SimulationError("\(path): \(String(cString: strerror(errno)))") }
   defer { fclose(file) }
   var bytes: [UInt8] = []
   while case let byte = fgetc(file), byte != EOF { bytes.append(UInt8(truncatingIfNeeded: byte)) }
-  return String(decoding: bytes, as: UTF8.self)
+  return bytes
 }
 
 /// Replaces or appends to a file.

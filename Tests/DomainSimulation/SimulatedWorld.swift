@@ -33,8 +33,8 @@ package struct SimulatedWorld: Sendable {
   private let plan: SimulationPlan
   private let cluster: SimulatedCluster
   private let people: [Person]
+  private let values: Counter
   private let transcript = Transcript()
-  private let random = WorldRandom()
 
   /// How long the operations may take that have not ended when people have nothing more to do.
   private static let runTimeout = Duration.seconds(200)
@@ -47,29 +47,33 @@ package struct SimulatedWorld: Sendable {
     guard chdir(plan.directory) == 0 else { throw SimulationError("\(plan.directory) cannot be used") }
     let cluster = try await SimulatedCluster(plan.program, plan.clientProgram, defect: plan.defect)
     try await Person.withAll(ownerProfile: SimulatedCluster.profile) { people in
-      try await Workload.prepare(people, isDefective: plan.defect != nil)
+      let values = Counter()
+      try await Workload.prepare(people, values, isDefective: plan.defect != nil)
       let seed = simulated_repeat(plan.firstSeed, plan.worldCount, plan.directory)
       if seed == 0 { return }
       if plan.isOver() { _exit(Int32(SIMULATED_ENOUGH)) }
-      try finish(await SimulatedWorld(plan: plan, cluster: cluster, people: people).run(seed: seed))
+      try finish(await SimulatedWorld(plan: plan, cluster: cluster, people: people, values: values).run(seed: seed))
     }
   }
 
-  private init(plan: SimulationPlan, cluster: SimulatedCluster, people: [Person]) {
-    (self.plan, self.cluster, self.people) = (plan, cluster, people)
+  private init(plan: SimulationPlan, cluster: SimulatedCluster, people: [Person], values: Counter) {
+    (self.plan, self.cluster, self.people, self.values) = (plan, cluster, people, values)
   }
 
   private func run(seed: UInt64) async throws -> WorldResult {
     let began = WorldTime.now
     let supervisor = Supervisor(self.cluster, self.transcript)
-    // Such changes cost time, so few worlds have one.
-    switch self.random.number(0...99) {
-    case 0...7:
+    // Such changes cost time, so few worlds have one. The seed alone selects it: the first six seeds have all kinds,
+    // with any build.
+    switch seed % 25 {
+    case 1, 14: try await self.run(supervisor, QuotaWork(self.people, self.transcript))
+    case 2, 15: try await self.run(supervisor, try KeptFolderWork(self.people, self.transcript))
+    case 3: try await self.run(supervisor, DomainBackup(self.cluster, supervisor, self.people, self.transcript))
+    case 4, 16:
       try await self.cluster.enroll(self.cluster.site)
       try await self.run(supervisor, Delegation(self.cluster, self.people, self.transcript))
-    case 8...11: try await self.run(supervisor, DomainBackup(self.cluster, supervisor, self.people, self.transcript))
-    case 12...15: try await self.run(supervisor, VisitorWork(self.people, self.transcript))
-    case 16...19:
+    case 5: try await self.run(supervisor, VisitorWork(self.people, self.transcript))
+    case 6:
       try await self.cluster.enroll(self.cluster.gateway)
       let gateway = SpareProcessSupervisor(self.cluster.gateway, self.cluster, self.transcript)
       try await gateway.start()
@@ -83,7 +87,7 @@ package struct SimulatedWorld: Sendable {
 
   /// - Parameter others: people who work in this world only.
   private func run(_ supervisor: Supervisor, _ change: (any DomainChange)?, with others: [Person] = []) async throws {
-    let work = Workload(self.people + others, self.transcript)
+    let work = Workload(self.people + others, self.transcript, self.values)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
     let supervision = Task { try await supervisor.run() }
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }

@@ -30,6 +30,7 @@ final class Transcript: Sendable {
   private struct State {
     var events: [Event] = []
     var violations: [Violation] = []
+    var hadFullDisk = false
   }
 
   /// How long after a fault its consequences can last: connections time out, and processes start again.
@@ -63,6 +64,11 @@ final class Transcript: Sendable {
       return state.events.contains { $0.subject == nil && ($0.ended ?? .now) + Self.recoveryTime >= began }
     }
   }
+
+  func noteFullDisk() { self.state.withLock { $0.hadFullDisk = true } }
+
+  /// Whether a disk was full. The cluster may then delete files in the trash, and need not keep replaced files.
+  var hadFullDisk: Bool { self.state.withLock { $0.hadFullDisk } }
 
   /// Notes a violated expectation.
   ///

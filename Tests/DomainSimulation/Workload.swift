@@ -15,15 +15,19 @@ struct Workload: Sendable {
   private let saves: SaveWork
   private let logs: LogWork
   private let trash: TrashWork
+  private let versions: VersionWork
   private let uploads: UploadWork
   private let calls: CallWork
-  private let lastValue = Counter()
+  private let lastValue: Counter
   private let random = WorldRandom()
 
   private static let names = ["a", "b", "c", "d"]
   private static let warmUpCount = 400
 
-  init(_ people: [Person], _ transcript: Transcript) {
+  /// - Parameter values: the counter that ``prepare(_:_:isDefective:)`` has used. Values also name files, and some of
+  ///   the files from the preparation still exist.
+  init(_ people: [Person], _ transcript: Transcript, _ values: Counter) {
+    self.lastValue = values
     self.people = people
     self.transcript = transcript
     self.files = Observations(TreeModel(), transcript)
@@ -35,6 +39,7 @@ struct Workload: Sendable {
     self.saves = SaveWork(transcript, self.lastValue)
     self.logs = LogWork(transcript, self.lastValue)
     self.trash = TrashWork(transcript, self.lastValue)
+    self.versions = VersionWork(people, transcript, self.lastValue)
     self.uploads = UploadWork(transcript, self.lastValue)
     self.calls = CallWork(transcript, self.lastValue)
   }
@@ -43,7 +48,7 @@ struct Workload: Sendable {
   /// begins with processes that have filled their caches.
   ///
   /// - Parameter isDefective: whether the domain has a deliberate bug, so that operations may fail here.
-  static func prepare(_ people: [Person], isDefective: Bool) async throws {
+  static func prepare(_ people: [Person], _ values: Counter, isDefective: Bool) async throws {
     let owner = people[0].client
     try await PermissionWork.prepare(people)
     try await LockWork.prepare(people)
@@ -53,8 +58,11 @@ struct Workload: Sendable {
     try await SaveWork.prepare(owner)
     try await LogWork.prepare(owner)
     try await TrashWork.prepare(owner)
+    try await VersionWork.prepare(owner)
     try await UploadWork.prepare(owner)
-    let work = Workload(people, Transcript())
+    try await QuotaWork.prepare(owner)
+    try await KeptFolderWork.prepare(owner)
+    let work = Workload(people, Transcript(), values)
     try await work.run(operationCount: Self.warmUpCount)
     try await work.removeAll()
     guard isDefective || work.transcript.violations.isEmpty else {
@@ -98,6 +106,7 @@ struct Workload: Sendable {
     case 330...339: try await self.uploads.storeReadOnlyFile(person)
     case 341...355 where person.role != .resident: try await self.keys.performAny(person)
     case 356...385: try await self.calls.callProgram(person)
+    case 386...395: try await self.versions.replaceAndRestore()
     case 340: try await self.uploads.replaceDuringLongWrite(person)
     default: try await self.perform(self.anyOperation(for: person), by: person)
     }
@@ -184,11 +193,17 @@ struct Workload: Sendable {
   var moment: UInt64 { self.files.nextTick() }
 
   /// Notes what a person has read in a copy of the domain, which was made at one moment before `end`.
-  func noteFormerFiles(_ person: Person, until end: UInt64) async throws {
+  ///
+  /// - Returns: the values in each file.
+  func noteFormerFiles(_ person: Person, until end: UInt64) async throws -> [TreeModel.FilePath: [UInt64]] {
+    var files: [TreeModel.FilePath: [UInt64]] = [:]
     for group in Set(SharedDirectory.allCases.map { $0.group[0] }).sorted(by: { $0.rawValue < $1.rawValue }) {
       let input = TreeModel.Input.readAll(group.rawValue)
-      self.files.note(input, try await person.client.perform(input), on: group.rawValue, by: person, until: end)
+      let output = try await person.client.perform(input)
+      self.files.note(input, output, on: group.rawValue, by: person, until: end)
+      if case .contents(let contents) = output { files.merge(contents) { first, _ in first } }
     }
+    return files
   }
 
   /// Checks all results that people got.

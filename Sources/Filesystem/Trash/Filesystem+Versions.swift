@@ -18,7 +18,8 @@ extension Filesystem {
     guard let name = place.nameWithinHome.flatMap({ TrashName($0) }), place.found?.state.type == .file,
       let parent = place.parentWithinHome,
       let present = try await self.newestEntry(name.original, in: parent)?.entry, present.type == .file,
-      let record = try await self.newestRecord(present.fileID)
+      let record = try await self.newestRecord(present.fileID),
+      !InjectedServiceFault.openVersionsOfClosedFiles.isEnabled
     else { return }
     try self.requirePermission(.read, of: record, at: place, for: caller)
   }

@@ -65,7 +65,8 @@ extension BackupTree {
     }
     var offset: UInt64 = 0
     let content = try self.content(of: found)
-    for try await part in SealedFileReader(content: content, path: found.path, rest: 0..<content.size) {
+    let end = InjectedClientFault.shortenFilesFromBackups.isEnabled ? max(content.size, 1) - 1 : content.size
+    for try await part in SealedFileReader(content: content, path: found.path, rest: 0..<end) {
       let (data, start) = (Data(part), offset)
       try await LocalFile.onThread { try write(data, start) }
       offset += UInt64(part.count)
