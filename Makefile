@@ -46,7 +46,7 @@ demo: ## Builds what is missing and runs the tour, in a temporary directory.
 FILTER ?=
 
 .PHONY: test
-test: ## Runs all tests, interoperability included; or those that FILTER names.
+test: ## Runs all tests, interoperability and simulated domains included; or those that FILTER names.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program prometheus promtool
@@ -174,6 +174,9 @@ simulate: ## Runs the consensus core in SEEDS=500 simulated worlds, from seed FR
 	.build/release/simulate --seeds $(SEEDS) --from $(FROM)
 
 simulated-system := .build/simulated-system/libSimulatedSystem.so .build/simulated-system/simulate-system
+
+.PHONY: simulated-system
+simulated-system: $(simulated-system)
 
 .PHONY: simulate-domain
 simulate-domain: $(simulated-system)

@@ -64,16 +64,21 @@ struct WorldRunner {
     return summary
   }
 
-  /// Creates and locks an empty directory.
+  /// Creates and locks an empty directory. Waits while another run uses it.
   ///
   /// - Returns: the open directory, which holds the lock.
   private func lockDirectory() throws -> Int32 {
     _ = mkdir(self.base, 0o700)
     let directory = open(self.base, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
     guard directory >= 0 else { throw systemError(self.base) }
-    guard flock(directory, LOCK_EX | LOCK_NB) == 0 else {
+    if flock(directory, LOCK_EX | LOCK_NB) != 0 {
+      print("Waiting for another run, which uses \(self.base).")
+      fflush(nil)
+      let error = flock(directory, LOCK_EX) == 0 ? nil : systemError(self.base)
       close(directory)
-      throw SimulationError("\(self.base) is in use by another run")
+      if let error { throw error }
+      // The other run may have removed the directory.
+      return try self.lockDirectory()
     }
     for name in try FileManager.default.contentsOfDirectory(atPath: self.base) {
       try FileManager.default.removeItem(atPath: "\(self.base)/\(name)")
