@@ -74,6 +74,12 @@ struct BackupGetTests {
     let copied = try await self.json([Copied].self, "backup get kept /letter.txt --id \(first)")
     #expect(copied.map(\.path) == ["/letter.txt"] && copied[0].backup == first && copied[0].size == 8)
     #expect(try await self.shell.succeed("cat letter.txt") == "Dear Ann")
+    // An existing file may be newer than the backup.
+    let refused = try await self.shell.run("btrpc backup get kept /letter.txt")
+    #expect(refused.status == 1 && refused.errors.contains("use --replace"), "\(refused)")
+    #expect(try await self.shell.succeed("cat letter.txt") == "Dear Ann")
+    try await self.shell.succeed("btrpc backup get kept /letter.txt --replace")
+    #expect(try await self.shell.succeed("cat letter.txt") == "Dear Bob, dear Ann")
     // An existing folder stays closed.
     let modes = try await self.shell.succeed(
       "mkdir -m 700 all all/data && btrpc backup get kept / all >&2 && stat -c %a all all/data && cat all/data/sub/x")

@@ -12,6 +12,8 @@ struct DownloadCopy: Sendable {
   /// Whether to copy the target if the user names a symbolic link. Otherwise, the link itself is copied.
   let followsNamedLinks: Bool
   let keepsAttributes: Bool
+  /// Whether to replace existing files of this machine. Otherwise, each is reported as an error.
+  var replacesFiles = true
   /// The files written by this copy. Another file with the same local name must not overwrite them.
   let written = OverwriteProtectedFiles()
 
@@ -140,11 +142,20 @@ struct DownloadCopy: Sendable {
     }
   }
 
+  /// Throws if the copy would replace a file or a symbolic link. Devices and pipes have no content to lose.
+  private static func requireNoFile(at item: Item) async throws {
+    let (local, isNamed) = (item.local, item.isNamed)
+    let kind = try? await LocalFile.onThread { try LocalFile.describe(local, followsLink: isNamed).kind }
+    guard kind == .file || kind == .symbolicLink else { return }
+    throw CommandFailure("\(local): the file exists, and was not replaced; choose another name, or use --replace")
+  }
+
   private func copy(
     _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
     _ group: inout ThrowingTaskGroup<Void, any Error>
   ) async throws {
     let (remote, local) = (item.remote, item.local)
+    if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
     switch info.type {
     case .directory:
       guard self.isRecursive else { throw CommandFailure("\(remote): this is a directory; use -r to copy it") }

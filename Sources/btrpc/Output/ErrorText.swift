@@ -56,7 +56,7 @@ package enum ErrorText {
     switch error.reason {
     case .notFound where error.metadata["backup"] != nil:
       "the backup \(error.metadata["backup"] ?? "") does not have it; to find one that does, use 'btrpc backup list "
-        + "--versions'"
+        + "TARGET PATH --versions'"
     case .notFound: "the file does not exist"
     case .fileChanged: "nothing was written, as the file has changed since it was read; read it again"
     case .alreadyExists: "the name is taken; choose another name, or move the existing file away"

@@ -33,6 +33,9 @@ package struct BackupGet: AsyncParsableCommand {
   @Flag(name: .shortAndLong, help: "Show no progress, and do not name the backup that was used.")
   var quiet = false
 
+  @Flag(help: "Replace existing files of this machine, even if they are newer.")
+  var replace = false
+
   @Argument(
     help: ArgumentHelp(
       "Paths of the domain, followed by a new file or a directory of this machine, or - for standard output. A single "
@@ -82,7 +85,7 @@ package struct BackupGet: AsyncParsableCommand {
       defer { progress.finish() }
       let copy = DownloadCopy(
         source: source, results: results, progress: progress, isRecursive: true, followsNamedLinks: true,
-        keepsAttributes: true)
+        keepsAttributes: true, replacesFiles: self.replace)
       try await copy.run(pairs)
     }
     if self.options.json {
