@@ -48,6 +48,24 @@ struct QuotaCommandTests {
       """)
   }
 
+  @Test("a file that is larger than the whole limit does not cost the user the trash")
+  func hopelessUpload() async throws {
+    try await self.limit("/limited-trash")
+    try await self.bash.succeed(
+      """
+      btrpc quota set /limited-trash 3M
+      btrpc trash keep /limited-trash 1d
+      btrpc put large /limited-trash/removed
+      btrpc rm /limited-trash/removed
+      cat large large large > larger
+      (! btrpc put larger /limited-trash/larger 2> error)
+      grep --quiet 'more than the whole limit of 3.0MB for /limited-trash' error
+      btrpc trash restore /limited-trash/removed
+      btrpc cat /limited-trash/removed | cmp - large
+      btrpc quota set /limited-trash off
+      """)
+  }
+
   @Test("the limit of a removed directory is removed by the path that the list shows")
   func removedDirectory() async throws {
     try await self.limit("/limited-removed")

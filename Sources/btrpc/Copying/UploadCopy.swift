@@ -39,6 +39,8 @@ struct UploadCopy: Sendable {
   private static let filesAtOnce = 16
   /// Larger files get a stream of their own.
   private static let singleRequestByteCountMax = 256 << 10
+  /// A process stores larger files in several commits.
+  private static let singleCommitByteCountMax = 2 << 20
 
   /// A file or directory that is being copied.
   private struct Item: Sendable {
@@ -229,6 +231,7 @@ struct UploadCopy: Sendable {
     do {
       let (info, hasChanged) = try await withErrorPath(remote.text, isNew: true) {
         if let copied = try await self.copySmall(item) { return copied }
+        try await self.requireSizeWithinLimits(item)
         let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.makeFileCallback())
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
@@ -246,6 +249,33 @@ struct UploadCopy: Sendable {
       }
     } catch {
       try self.results.reportError(error)
+    }
+  }
+
+  /// Refuses a file that is larger than a whole limit on space. A large file arrives in parts, so the cluster would
+  /// delete the trash to make room for the first parts, and then refuse the rest.
+  private func requireSizeWithinLimits(_ item: Item) async throws {
+    let size = item.description.size
+    guard item.description.kind == .file, !item.description.isSparse, size > Self.singleCommitByteCountMax,
+      let directory = item.remote.parent?.text,
+      let limits = try? await self.client.statFilesystem(directory).limits.filter({ $0.byteCountMax < size }),
+      !limits.isEmpty,
+      // Limits above a directory with its own cluster do not count the files in it.
+      try await self.client.stat(directory).servedByGeneration == nil
+    else { return }
+    let present = try? await self.client.stat(item.remote.text, followsLink: false)
+    guard present?.type != .symbolicLink else { return }
+    for limit in limits where !limit.isCounting {
+      let scope: String
+      switch limit.scope {
+      case .directory(let path): scope = path
+      // A replaced file keeps its owner, who may have another limit.
+      case .owner where present != nil: continue
+      case .owner(let path): scope = "files of \(path)"
+      }
+      throw CommandFailure(
+        "\(item.remote): the file has \(Format.size(size))B, more than the whole limit of "
+          + "\(Format.size(limit.byteCountMax))B for \(scope); store it elsewhere, or ask for a higher limit")
     }
   }
 
