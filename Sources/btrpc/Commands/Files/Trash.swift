@@ -251,7 +251,9 @@ extension Client {
       guard let error = failure.error as? BlocktreeError else { throw failure }
       switch error.reason {
       case .alreadyExists:
-        throw CommandFailure("\(target): nothing was restored, as the name is taken; name another path with --to")
+        throw CommandFailure(
+          "\(target): nothing was restored, as the name is taken; name another path with --to, or replace the present "
+            + "file with 'btrpc versions --restore'")
       case .notFound:
         throw CommandFailure(
           "\(target): its parent directory does not exist; restore that first, or name another path with --to")
