@@ -12,7 +12,13 @@ extension FaultInjector {
   ///   - isAlone: whether no other fault happens at the same time.
   func injectDiskFault(_ member: Int, for length: Duration, isAlone: Bool) async throws {
     let unreliable = self.unreliableMember
-    switch self.random.element(of: DiskFault.allCases.filter { isAlone || $0 != .forgetful }) {
+    let fault = self.random.element(of: DiskFault.allCases.filter { isAlone || $0 != .forgetful })
+    if fault == .lost || fault == .flippedBits, self.supervisor.hasFailedDisk(besides: unreliable) {
+      // The other member may have replaced its store. Until it votes again, a second loss would leave no majority.
+      guard isAlone else { return }
+      await self.waitForHealth()
+    }
+    switch fault {
     case .slow:
       let disk = self.disk(of: member)
       let delay = self.random.duration(0...self.random.element(of: [5, 100, 3000]))

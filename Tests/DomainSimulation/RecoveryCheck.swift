@@ -10,7 +10,7 @@ struct RecoveryCheck: Sendable {
 
   private static let timeout = Duration.seconds(20)
 
-  /// Waits until there is a leader, and all members have applied its changes.
+  /// Waits until there is a leader, and all members vote and have applied its changes.
   func waitForHealth() async {
     await self.retry("the cluster is healthy") {
       let overview = try await self.owner.client.cluster.overview()
@@ -18,6 +18,7 @@ struct RecoveryCheck: Sendable {
       for member in overview.members {
         let status = try member.own.get()
         guard status.isWritable, status.storeFailure.isEmpty else { return "\(status.process) cannot write" }
+        guard member.member.vote == .voter else { return "\(status.process) has no vote" }
         guard status.appliedIndex >= overview.view.commitIndex else { return "\(status.process) is behind" }
       }
       return nil

@@ -42,6 +42,11 @@ final class Supervisor: Sendable {
   /// Notes that the process of this member may end by itself from now on.
   func noteFailedDisk(_ member: Int) { self.state.withLock { _ = $0.withFailedDisks.insert(member) } }
 
+  /// Whether the disk of any other member has failed.
+  func hasFailedDisk(besides member: Int) -> Bool {
+    self.state.withLock { !$0.withFailedDisks.isSubset(of: [member]) }
+  }
+
   /// Ends these members, except for those that are being restarted already, and starts them after a while.
   func restart(_ members: Set<Int>, after length: Duration, _ ending: Ending) async throws {
     let members = self.claim(members)
