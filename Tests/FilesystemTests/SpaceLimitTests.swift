@@ -195,6 +195,37 @@ struct SpaceLimitTests {
     }
   }
 
+  @Test("A new leader deletes nothing from the trash while that would free no space")
+  func trashAfterElection() async throws {
+    try await InProcessDomain.with { domain in
+      try await domain.withGroup { group in
+        try await group.allowLargeDirectories()
+        let filesystem = try await domain.filesystem(group)
+        let home = try await filesystem.makeDirectory("/home")
+        var change = AttributeChange()
+        change.trash = try TrashRule(keptSeconds: 86_400)
+        _ = try await filesystem.setAttributes(path("/home"), follow: true, change, filesystem.asOwner)
+        await filesystem.registerTrashIgnoringErrors()
+        try await group.limit(home, "/home", to: 10 * Self.sector)
+        try await filesystem.put("/home/removed", Self.bytes(8))
+        _ = try await filesystem.remove(
+          path("/home/removed"), expecting: .any, keeping: .withContents, filesystem.asOwner)
+        try await group.keepOpen([OpenInode(home.fileID, opening: .random())], closed: [])
+      }
+      // The clock stands still, so the new leader waits for reports of open files.
+      let now = ContinuousClock.now
+      try await domain.withGroup(uptime: { now }) { group in
+        let filesystem = try await domain.filesystem(group)
+        try #require(filesystem.trashRecord != nil)
+        try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(4)) }
+        let entries = try await filesystem.list(
+          path("/home"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
+        ).entries
+        #expect(entries.compactMap { $0.trash?.nameInDirectory.original.description } == ["removed"])
+      }
+    }
+  }
+
   @Test("A change that does not fit without the trash either deletes nothing from it")
   func trashThatIsTooSmall() async throws {
     try await Self.withDomain { group, filesystem in

@@ -47,6 +47,8 @@ extension Filesystem {
     }
     var missing = try await self.missingByteCount(for: refused, member)
     if missing == 0 { return .madeRoom }
+    // No deletion would free space, so the whole trash would be lost, and the change still refused.
+    guard !member.assumesAllFilesOpen else { return .noItems }
     var scan = TrashScan(self, clock)
     let items = try await scan.oldestItems(below: start, ofOwner: refused.isForOwner ? refused.path : nil)
     if items.isEmpty { return .noItems }

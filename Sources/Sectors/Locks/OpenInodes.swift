@@ -53,9 +53,12 @@ struct OpenInodes: Sendable {
     self.lastReportReceivedAt = now
   }
 
+  /// Whether inodes may be open that were not reported to this leader yet.
+  func assumesAllOpen(at now: Instant) -> Bool { self.assumesAllOpenUntil.map { $0 > now } ?? false }
+
   /// Whether an inode is open, or may be.
   func isOpen(_ inode: InodeNumber, at now: Instant) -> Bool {
-    if let assumesAllOpenUntil, assumesAllOpenUntil > now { return true }
+    if self.assumesAllOpen(at: now) { return true }
     return self.expiries[inode]?.values.contains { $0 > now } ?? false
   }
 

@@ -7,6 +7,12 @@ internal import Synchronization
 package import Trust
 
 extension SectorCluster {
+  /// Whether this member has just begun to lead, and treats all files as open. Deleting a file frees no space then.
+  package var assumesAllFilesOpen: Bool {
+    let now = self.monotonicNow()
+    return self.state.withLock { $0.openInodes.assumesAllOpen(at: now) }
+  }
+
   /// Records on the leader that inodes are open. Commits with `failsOnOpenRemovals` then cannot remove these inodes
   /// until they are closed, or are not reported again within a lease. A removal that was already in progress has
   /// finished when this returns.
