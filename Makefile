@@ -46,7 +46,7 @@ demo: ## Builds what is missing and runs the tour, in a temporary directory.
 FILTER ?=
 
 .PHONY: test
-test: ## Runs all tests, interoperability and simulated domains included; or those that FILTER names.
+test: ## Runs all tests, interoperability included; or those that FILTER names.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program prometheus promtool
@@ -175,13 +175,11 @@ simulate: ## Runs the consensus core in SEEDS=500 simulated worlds, from seed FR
 
 simulated-system := .build/simulated-system/libSimulatedSystem.so .build/simulated-system/simulate-system
 
-.PHONY: simulated-system
-simulated-system: $(simulated-system)
-
 .PHONY: simulate-domain
 simulate-domain: $(simulated-system)
 simulate-domain: build-simulated = $(if $(FAST),BLOCKTREE_OPTIMIZED=1 )scripts/swift build $(if $(FAST),--scratch-path .build/optimized )--product
 simulate-domain: ## Lets people work in a domain of simulated machines with faults: SEEDS=20 worlds, from seed FROM=1 on.
+	@scripts/can-simulate
 	@scripts/install-packages $(BUILD_PACKAGES)
 	$(build-simulated) btnode
 	$(build-simulated) btrpc
