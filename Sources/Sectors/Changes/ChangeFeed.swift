@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Inodes
+internal import Inodes
 internal import SectorStore
 private import Synchronization
 
