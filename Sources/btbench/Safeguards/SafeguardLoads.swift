@@ -18,8 +18,8 @@ struct SafeguardLoads: Sendable {
     try await self.site.btrpc("trash", "keep", self.directory, keepingVersions ? "30d" : "off")
     try await self.writeFiles(named: "file", .create)
     let rate = try await self.measureRate { _ in try await self.writeFiles(named: "file", .replace) }
-    // The list has a heading. Without versions, it is one line of text.
-    let versionCount = try await self.site.btrpc("versions", "\(self.directory)/file-0").dropFirst().count
+    // Only the line of a version begins with a date.
+    let versionCount = try await self.site.btrpc("versions", "\(self.directory)/file-0").count { $0.hasPrefix("2") }
     guard versionCount == (keepingVersions ? Self.passCount : 0) else {
       throw BenchFailure("a file has \(versionCount) former versions after \(Self.passCount) replacements")
     }
