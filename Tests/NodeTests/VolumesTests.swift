@@ -427,7 +427,8 @@ struct VolumesTests {
       try await cluster.serve { process in
         places.change { $0 = [process] }
         _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
-        #expect(try await volume.record(.rootDirectory) != nil)
+        // If the failed calls were slow, as on a busy machine, the volume makes no calls for a few seconds.
+        try await eventually("the cluster is found again") { (try? await volume.record(.rootDirectory)) != nil }
         let again = try await volumes.volume(.root, serving: .root, .rootDirectory)
         #expect(again as AnyObject === volume as AnyObject)
       }
