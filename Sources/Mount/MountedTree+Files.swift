@@ -303,7 +303,7 @@ extension MountedTree {
   }
 
   private func lostWritesMessage(_ file: ReopenableFile<Tree.File>) -> String {
-    "what was written to \(self.pathForLog(of: file.node, nil)) is lost"
+    "data written to \(self.pathForLog(of: file.node, nil)) is lost"
   }
 
   // MARK: Contents

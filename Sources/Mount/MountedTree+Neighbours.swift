@@ -28,7 +28,7 @@ extension MountedTree {
         return
       }
     }
-    let failure = MountErrno(EBUSY, "it is the very file that the program copies or moves, from another folder")
+    let failure = MountErrno(EBUSY, "the program is copying or moving this same file from another folder")
     self.logError(failure, of: request.operation, request.node)
     throw failure
   }

@@ -34,12 +34,12 @@ package enum FindLogEntry: Hashable, Sendable, CustomStringConvertible {
     case .unreachable(let process): "\(process) cannot be reached"
     case .unable(let process, let reason): "\(process) cannot answer: \(reason)"
     case .denied(let process): "\(process) says: permission denied"
-    case .wentUp(let query): "nobody is nearer; goes on above: \(query)"
+    case .wentUp(let query): "no process is nearer; continues in the parent cluster: \(query)"
     }
   }
 
   private static func text(_ found: MatchingProcesses) -> String {
-    guard let directory = found.directory else { return "nobody" }
+    guard let directory = found.directory else { return "no process" }
     return "\(found.processes.count) in \(directory)\(found.mayBeStale ? ", perhaps out of date" : "")"
   }
 }

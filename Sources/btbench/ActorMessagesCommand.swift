@@ -11,23 +11,23 @@ struct ActorMessagesCommand: AsyncParsableCommand {
     commandName: "messages",
     abstract: "Measures messages between actors of one process.",
     discussion: """
-      Senders wait for room in the mailbox, so that they are never faster than the actor. A question is asked when the \
-      one before is answered, unless it says how many are in flight. Beside each rate stands how many cores were busy.
+      Senders wait for room in the mailbox, so they never outrun the actor. Each request waits for the previous \
+      answer, unless its row names a number in flight. Each rate is shown with the number of busy cores.
       """)
 
-  @Flag(help: "Only messages within one process, which is all there is.")
+  @Flag(help: "Measure messages within one process. This is the only mode.")
   var local = false
 
-  @Option(help: ArgumentHelp("So many messages of each kind.", valueName: "number"))
+  @Option(help: ArgumentHelp("The number of messages of each kind.", valueName: "number"))
   var messages = 1_000_000
 
-  @Option(help: ArgumentHelp("So many idle actors.", valueName: "number"))
+  @Option(help: ArgumentHelp("The number of idle actors.", valueName: "number"))
   var actors = 1_000_000
 
-  @Option(help: "How often messages are measured.")
+  @Option(help: "The number of runs.")
   var runs = 5
 
-  @Option(help: ArgumentHelp("Write all figures there.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("Write all figures to this file.", valueName: "file"), completion: .file())
   var json: String?
 
   @Flag(help: "A smoke run: few messages, few actors.")

@@ -10,7 +10,7 @@ internal import Signals
 struct BTBench: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "btbench",
-    abstract: "Measures nodes over mutual TLS, beside what the machine and others give.",
+    abstract: "Measures nodes over mutual TLS, and compares them with the machine's limits and other systems.",
     subcommands: [
       NodeCommand.self, ClusterCommand.self, ClusterLoadCommand.self, ReadsCommand.self, RoutesCommand.self,
       ActorMessagesCommand.self, RelayCommand.self, MessageEchoCommand.self, MountBenchCommand.self, TableCommand.self,

@@ -21,7 +21,7 @@ struct BenchNode: Sendable {
     _ = try await ExternalProgram.run(executable, ["init", "--dir", home, "--listen", "127.0.0.1:0"], log: log)
     let process = try ExternalProgram.start(executable, ["run", "--dir", home], log: log)
     guard let line = try await process.line(within: self.processTimeout), line.hasPrefix("ready ") else {
-      throw BenchFailure("the node did not get ready")
+      throw BenchFailure("the node did not become ready")
     }
     let directory = "\(home)/profile"
     let profile = try Profile(contentsOf: directory)
@@ -35,7 +35,7 @@ struct BenchNode: Sendable {
   func stop() async throws {
     self.process.signal(SIGTERM)
     guard try await self.process.end(within: Self.processTimeout) == .exited(0) else {
-      throw BenchFailure("the node did not stop as it should")
+      throw BenchFailure("the node did not shut down cleanly")
     }
   }
 }

@@ -16,18 +16,18 @@ enum BusyMachine {
     defer { for other in others { other.signal(SIGKILL) } }
     for other in others {
       guard try await other.line(within: .seconds(30)) == "computing" else {
-        throw BenchFailure("nothing computes\(ExternalProgram.tail(of: log))")
+        throw BenchFailure("a process for background load did not start\(ExternalProgram.tail(of: log))")
       }
     }
     try await body()
-    guard others.allSatisfy({ $0.pollEnd() == nil }) else { throw BenchFailure("not all cores were busy all the time") }
+    guard others.allSatisfy({ $0.pollEnd() == nil }) else { throw BenchFailure("a background load ended too early") }
   }
 }
 
 /// `btbench compute`: one of the processes that keep a core busy.
 struct BusyCoreCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "compute", abstract: "Computes on one core, until whoever started it has ended.",
+    commandName: "compute", abstract: "Keeps one core busy until the parent process exits.",
     shouldDisplay: false)
 
   /// The process ends after this time at the latest.

@@ -39,7 +39,7 @@ struct FileLoads: Sendable {
       for _ in 0..<pieceCount { try await file.write(piece) }
     }
     let byteCount = UInt64(pieceCount * piece.count)
-    guard info.size == byteCount else { throw BenchFailure("\(path) has not all of its bytes") }
+    guard info.size == byteCount else { throw BenchFailure("\(path) was not written completely") }
     return byteCount
   }
 
@@ -52,7 +52,7 @@ struct FileLoads: Sendable {
         let offset = Int(position % UInt64(piece.count))
         let count = min(64, bytes.count, piece.count - offset)
         guard bytes[..<count] == piece[offset..<offset + count] else {
-          throw BenchFailure("\(path) is not as it was written, from byte \(position) on")
+          throw BenchFailure("\(path) differs from the written data, from byte \(position) on")
         }
         position += UInt64(bytes.count)
       }
@@ -73,7 +73,7 @@ struct FileLoads: Sendable {
     figures.add("files.create", creating, "files/s")
     let reading = try await self.measureFileRate { number in
       guard try await self.client.readBytes("\(directory)/file-\(number)", count: 1 << 16).bytes == bytes else {
-        throw BenchFailure("file-\(number) is not as it was written")
+        throw BenchFailure("file-\(number) differs from the written data")
       }
     }
     figures.add("files.read", reading, "files/s")

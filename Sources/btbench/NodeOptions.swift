@@ -5,10 +5,10 @@ internal import Foundation
 
 /// The common options of all benchmarks that start processes.
 struct NodeOptions: ParsableArguments {
-  @Flag(help: "A smoke run of seconds: short loads and small files, once.")
+  @Flag(help: "A smoke run that takes seconds: one run, with short loads and small files.")
   var quick = false
 
-  @Option(help: ArgumentHelp("Write all figures there.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("Write all figures to this file.", valueName: "file"), completion: .file())
   var json: String?
 
   @Option(
@@ -19,12 +19,12 @@ struct NodeOptions: ParsableArguments {
 
   @Option(
     name: .customLong("node"),
-    help: ArgumentHelp("The node's program. Default: btnode beside this program.", valueName: "file"))
+    help: ArgumentHelp("The btnode executable. Default: btnode beside this program.", valueName: "file"))
   var customBtnodePath: String?
 
   @Option(
     name: .customLong("tool"),
-    help: ArgumentHelp("Our client's program. Default: btrpc beside this program.", valueName: "file"))
+    help: ArgumentHelp("The btrpc executable. Default: btrpc beside this program.", valueName: "file"))
   var customBtrpcPath: String?
 
   var btnodePath: String { self.customBtnodePath ?? "\(BTBench.programDirectory)/btnode" }

@@ -94,7 +94,7 @@ struct SectorLoads: Sendable {
     // After a broken connection, the client retries, and learns that the commit was done.
     guard response.repeatedAnswer || response.acceptances.count == request.records.count,
       response.operation == request.operation
-    else { throw BenchFailure("a commit was answered as another one") }
+    else { throw BenchFailure("a response does not match its commit") }
   }
 
   // MARK: Reads
@@ -165,7 +165,7 @@ struct SectorLoads: Sendable {
   /// Verifies a sector, as every reader must: a replica's bytes cannot be trusted before.
   static func checkSector(_ blocks: [Blocktree_V1_Block], are sector: CommitBuilder.SectorReference) throws {
     guard blocks.count == 1, Digest32(sha256: blocks[0].bytes) == sector.digest else {
-      throw BenchFailure("inode \(sector.file) was not read as it was written")
+      throw BenchFailure("inode \(sector.file) differs from the written data")
     }
   }
 

@@ -296,7 +296,7 @@ struct DemoSteps: Sendable {
     let milliseconds = Int((ContinuousClock.now - start) / .milliseconds(1))
     let next = try await self.leaderIndex(members)
     self.result(
-      "\(Self.megabytes(Self.largeByteCount)) written all the same, after \(milliseconds) ms; "
+      "\(Self.megabytes(Self.largeByteCount)) written despite the crash, after \(milliseconds) ms; "
         + "\(members[next].path) leads now")
     try await self.compare(tree)
     let isSame = try await self.withOwnerClient { client in
@@ -392,7 +392,7 @@ struct DemoSteps: Sendable {
   /// Restarts a process as if it were behind a firewall: it announces an address without a listener, so the other
   /// processes must relay.
   private func restartUnreachable(_ site: Member, _ members: [Member]) async throws -> Member {
-    self.title(10, "Block all connections to that process, and reach it all the same")
+    self.title(10, "Block all connections to that process, and still reach it")
     try await self.end(site)
     let process = try self.launch(site.directory, log: site.log, advertise: Self.unreachableAddress)
     let hidden = Member(path: site.path, directory: site.directory, log: site.log, process: process)
@@ -505,7 +505,7 @@ struct DemoSteps: Sendable {
     self.command("kill -TERM \(member.process.pid)    # \(member.path)")
     member.process.signal(15)
     guard try await member.process.end(within: Self.stepTimeout) == .exited(0) else {
-      throw DemoFailure("the process \(member.path) did not stop as it should")
+      throw DemoFailure("the process \(member.path) did not shut down cleanly")
     }
   }
 

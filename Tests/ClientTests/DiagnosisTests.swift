@@ -125,7 +125,7 @@ struct DiagnosisTests {
     leader.members[2].progress.silenceMs = 20
     self.expect(
       Self.diagnosis([Self.process(leader), Self.process(Self.status(2)), Self.silent(3, .timedOut)]),
-      [(.warning, "/node3 does not answer: nothing comes back from 10.0.0.3:7777")])
+      [(.warning, "/node3 does not answer: no response from 10.0.0.3:7777")])
   }
 
   @Test("A cluster without a majority comes first, followed by the processes to start")
@@ -148,14 +148,14 @@ struct DiagnosisTests {
     // Only the other members can reach the leader.
     self.expect(
       Self.diagnosis([Self.silent(1, .timedOut), Self.process(Self.status(2)), Self.process(Self.status(3))]),
-      [(.warning, "/node1 does not answer: nothing comes back from 10.0.0.1:7777")])
+      [(.warning, "/node1 does not answer: no response from 10.0.0.1:7777")])
   }
 
   @Test("If no process is reachable, the diagnosis names the cause")
   func unreachable() {
     let faults: [(ConnectionFault, String, String?)] = [
       (.refused, "nothing listens at 10.0.0.1:7777", "btnode run --dir DIR"),
-      (.timedOut, "nothing comes back from 10.0.0.1:7777", nil),
+      (.timedOut, "no response from 10.0.0.1:7777", nil),
       (.noRoute, "this machine has no route to 10.0.0.1:7777", "ip route"),
       (.unknownHost, "the host name in 10.0.0.1:7777 is unknown", "BLOCKTREE_ADVERTISE=HOST:PORT btnode run --dir DIR"),
       (.expired, "the certificate has expired", "btnode renew --dir DIR --profile PROFILE"),
@@ -356,7 +356,7 @@ struct DiagnosisTests {
       Self.diagnosis([Self.process(leader), Self.process(Self.status(2)), Self.process(Self.status(3))]),
       [
         (.warning, "/node2 is 12,345 entries behind /node1"),
-        (.warning, "/node1 has heard nothing of /node3 for 12s, though it answers here"),
+        (.warning, "/node1 has not heard from /node3 for 12s, though it answers here"),
       ])
   }
 

@@ -17,14 +17,14 @@ struct JSONFaultTests {
       ("{\n  \"listen\": \"a:1\"\n  \"threads\": 2\n}", "line 3, column 3: a comma or } belongs here"),
       ("{\n  \"threads\": [1, 2,],\n}", nil),
       ("{'threads': 2}", "line 1, column 2: a name in double quotes belongs here"),
-      ("{\"listen\": a:1}", "line 1, column 12: a value belongs here; text stands in double quotes"),
+      ("{\"listen\": a:1}", "line 1, column 12: a value belongs here; text must be in double quotes"),
       ("{\"log\": {\"level\": \"info\"}", "line 1, column 26: the text ends too soon: a comma or } belongs here"),
       ("{\"é\" 1}", "line 1, column 6: a colon belongs here"),
       ("{\"a\": 01}", "line 1, column 8: a comma or } belongs here"),
       ("{\"a\": \"b\n\"}", "line 1, column 9: a double quote at the end of the text belongs here"),
       ("{\"a\": \"\\d\"}", "line 1, column 9: a backslash is written as \\\\"),
-      ("[1, 2] 3", "line 1, column 8: this follows after the end"),
-      ("", "line 1, column 1: the text ends too soon: a value belongs here; text stands in double quotes"),
+      ("[1, 2] 3", "line 1, column 8: unexpected text after the end"),
+      ("", "line 1, column 1: the text ends too soon: a value belongs here; text must be in double quotes"),
     ]
     for (text, fault) in cases { #expect(JSONFault(in: Array(text.utf8))?.description == fault, "\(text)") }
   }

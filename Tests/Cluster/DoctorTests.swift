@@ -132,7 +132,7 @@ struct DoctorTests {
     try await DaemonCluster.with(3) { cluster in
       let hanging = (try await cluster.leader() + 1) % 3
       cluster.pause(hanging)
-      let expected = "\(DaemonCluster.path(hanging)) does not answer: nothing comes back from "
+      let expected = "\(DaemonCluster.path(hanging)) does not answer: no response from "
       try await eventually("it is missed") {
         let end = try await Self.run(cluster)
         return end.status == 1 && end.output.contains(expected)

@@ -105,7 +105,7 @@ struct BenchCommandTests {
         "Not measured: run 2, etcd, idle: there is no leader last words",
       ])
     let wrong = try await Program.run("btbench", ["table", "/dev/null"])
-    #expect(wrong.status == 1 && wrong.errors.contains("/dev/null is nothing that a benchmark has written"))
+    #expect(wrong.status == 1 && wrong.errors.contains("/dev/null is not a benchmark result"))
   }
 
   private struct RoutesReport: Decodable {

@@ -52,7 +52,7 @@ struct SettingsFileTests {
       "{": "line 1, column 2: the text ends too soon: a name in double quotes belongs here",
       "{}": "\"version\" is missing",
       "{\"version\": 1, \"advertise\": []}": "\"listen\" is missing",
-      "{\"version\": 1, \"listen\": 5, \"advertise\": []}": "\"listen\" has a value that it cannot have",
+      "{\"version\": 1, \"listen\": 5, \"advertise\": []}": "\"listen\" has an invalid value",
     ]
     for (text, why) in cases {
       try Data(text.utf8).write(to: URL(fileURLWithPath: file))

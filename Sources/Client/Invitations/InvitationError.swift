@@ -42,12 +42,12 @@ extension InvitationError: CustomStringConvertible {
     case .notOpen(let address):
       "this code is not valid at \(address): it was used, withdrawn, or has expired; ask for a new one"
     case .olderRelease(let address):
-      "the process at \(address) cannot bring the two together: it is of an earlier release, or no member of its cluster "
+      "the process at \(address) cannot connect the two machines: it runs an earlier release, or is not in its cluster "
         + "yet; upgrade it, or have the code made at another process"
     case .unreachable(let address, let why):
       "cannot reach \(address): \(why); is the process running there, and does its firewall let this machine in?"
     case .wrongClock(let address, let why):
-      "the certificate of the process at \(address) cannot be used: \(why); the code stays good meanwhile"
+      "the certificate of the process at \(address) cannot be used: \(why); the code stays valid"
     case .unproved(let address):
       "the other side at \(address) does not know the code, so this machine did not join; ask for a new code"
     case .untrustedMeetingPoint(let address, let why):
@@ -57,16 +57,16 @@ extension InvitationError: CustomStringConvertible {
     case .otherKind(isProcess: false): "this code is for a person: use it with 'btrpc setup'"
     case .refused(let why): "the inviting machine refused to issue a credential: \(why)"
     case .interrupted:
-      "the process at which the two were to meet has stopped, or cannot be reached any more; the code is good for nothing "
+      "the process that connects the two machines has stopped, or cannot be reached any more; the code is invalid "
         + "now: make another one"
     case .expired: "the code has expired, and no machine has joined with it; make another one"
     case .unconfirmed(let path):
-      "\(path) has a credential, and has not said that it arrived: look at the other machine, and if it has not joined, "
+      "\(path) has a credential, but has not confirmed receiving it; if the other machine has not joined, "
         + "invite it again with --replace"
     case .attacked:
       "the invitation was withdrawn, as a machine tried to join with a wrong code; make another one"
     case .noMeetingPoint:
-      "the process that answers is of an earlier release, which cannot bring the two together: upgrade it, or name a newer "
+      "the process runs an earlier release, which cannot connect the two machines: upgrade it, or name a newer "
         + "one with --address; or carry files, see 'btrpc process add --help'"
     }
   }

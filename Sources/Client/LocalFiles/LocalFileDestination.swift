@@ -94,14 +94,14 @@ extension BlocktreeError {
   fileprivate static func danglingLink(_ link: String, _ path: String) -> BlocktreeError {
     BlocktreeError(
       code: .notFound, reason: .localFile,
-      message: "\(link): this is a link to \(path), which is not there; make that first, or remove the link",
+      message: "\(link): this is a link to \(path), which does not exist; create it first, or remove the link",
       metadata: ["path": link, "errno": "\(ENOENT)"])
   }
 
   fileprivate static func notRegularFile(_ path: String) -> BlocktreeError {
     BlocktreeError(
       code: .failedPrecondition, reason: .localFile,
-      message: "\(path): a device, pipe or socket has the name here, and is left as it is",
+      message: "\(path): a local device, pipe or socket has this name, and was not replaced",
       metadata: ["path": path, "errno": "\(EEXIST)"])
   }
 }

@@ -58,8 +58,8 @@ extension BlocktreeError {
     return BlocktreeError(
       code: .alreadyExists, reason: .localFile,
       message: isSame
-        ? "\(path): this was just written, and is not overwritten; copy what has the same name to another directory"
-        : "\(path): this disk takes the name for that of \(former), which was just written; copy one of them elsewhere",
+        ? "\(path): this was just written, and is not overwritten; copy the second file to another directory"
+        : "\(path): on this disk, the name equals \(former), which was just written; copy one of them elsewhere",
       metadata: ["path": path, "errno": "\(EEXIST)"])
   }
 }

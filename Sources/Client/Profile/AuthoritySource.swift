@@ -17,7 +17,7 @@ package enum AuthoritySource: Hashable, Sendable {
       try PrivateFiles.requirePrivate(directory: directory)
       guard let authority = try Profile.readAuthority(directory) else {
         throw ProfileError(
-          directory, .untrusted("it holds no authority; use that of the domain's owner, or the root principal's key"))
+          directory, .untrusted("it holds no authority; use the domain owner's profile, or the root principal's key"))
       }
       do {
         return try CertificateAuthority(key: authority.keys.signing, chain: authority.chain, root: root, at: now)

@@ -173,7 +173,7 @@ extension Client {
     var services: [Service] = []
     for name in names {
       guard let service = try? Service(name) else {
-        throw .invalid("\"\(name)\" is no name of a service.", field: "services")
+        throw .invalid("\"\(name)\" is not a valid service name.", field: "services")
       }
       services.append(service)
     }

@@ -37,8 +37,8 @@ package struct JSONFault: Error, Hashable, Sendable, CustomStringConvertible {
     switch error as? DecodingError {
     case .keyNotFound(let key, let context): return "\(self.name(context.codingPath + [key])) is missing"
     case .typeMismatch(_, let context), .valueNotFound(_, let context), .dataCorrupted(let context):
-      return "\(self.name(context.codingPath)) has a value that it cannot have"
-    default: return "it has a value that it cannot have"
+      return "\(self.name(context.codingPath)) has an invalid value"
+    default: return "it has an invalid value"
     }
   }
 
@@ -63,7 +63,7 @@ private struct JSONScanner {
   mutating func scan() throws(Fault) {
     try self.value(depth: 0)
     self.skipSpace()
-    if self.next != nil { throw self.fault("this follows after the end") }
+    if self.next != nil { throw self.fault("unexpected text after the end") }
   }
 
   private var next: UInt8? { self.position < self.bytes.count ? self.bytes[self.position] : nil }
@@ -95,7 +95,7 @@ private struct JSONScanner {
         self.position += word.utf8.count
         return
       }
-      throw self.fault("a value belongs here; text stands in double quotes")
+      throw self.fault("a value belongs here; text must be in double quotes")
     }
   }
 

@@ -53,7 +53,7 @@ public struct JoinPackage: Sendable {
   /// Reads the serialized message of the schema.
   package init(serializedBytes bytes: [UInt8]) throws(BlocktreeError) {
     guard bytes.count <= Self.byteCountMax, let message = try? Blocktree_V1_JoinPackage(serializedBytes: bytes) else {
-      throw .invalid("This is no join package.", field: "join_package")
+      throw .invalid("This is not a join package.", field: "join_package")
     }
     try self.init(message)
   }

@@ -172,11 +172,12 @@ public struct Profile: Sendable {
     var points: [StartingPoint] = []
     for process in processes {
       guard let path = try? TreePath(parsing: process.path) else {
-        throw ProfileError(file, .malformed("\"\(process.path)\" is no path"))
+        throw ProfileError(file, .malformed("\"\(process.path)\" is not a path"))
       }
       for address in process.addresses {
         guard let address = try? NetworkAddress(parsing: address) else {
-          throw ProfileError(file, .malformed("\"\(address)\" is no address; \(NetworkAddress.advice(on: address))"))
+          throw ProfileError(
+            file, .malformed("\"\(address)\" is not an address; \(NetworkAddress.advice(on: address))"))
         }
         points.append(StartingPoint(path: path, address: address))
       }

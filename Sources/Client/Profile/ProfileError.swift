@@ -40,7 +40,7 @@ public struct ProfileError: Error, Hashable, Sendable, CustomStringConvertible {
     case .foreignOwner: "\(self.path) belongs to another user of this machine; use a profile of your own"
     case .wrongFileType: "\(self.path) has the wrong type of file"
     case .malformed(let what): "\(self.path) cannot be read: \(what)"
-    case .notAnAddress: "'\(self.path)' is no address: \(NetworkAddress.advice(on: self.path))"
+    case .notAnAddress: "'\(self.path)' is not an address: \(NetworkAddress.advice(on: self.path))"
     case .newerVersion(let version): "\(self.path) has version \(version), which is newer than this program knows"
     case .untrusted(let why): "\(self.path) cannot be used: \(why)"
     case .system(let call, _, let text): "\(self.path): \(call): \(text)"

@@ -217,7 +217,7 @@ extension BlocktreeError {
   fileprivate static func unknownOutcome(_ path: TreePath) -> BlocktreeError {
     BlocktreeError(
       code: .unavailable, reason: .sessionUnknown,
-      message: "The path was handed to another cluster meanwhile; whether this was done cannot be told.",
+      message: "The path was handed to another cluster meanwhile; the result is unknown.",
       metadata: ["path": "\(path)"])
   }
 

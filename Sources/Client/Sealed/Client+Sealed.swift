@@ -206,7 +206,7 @@ extension Client {
 extension BlocktreeError {
   static func notRegularFile(_ type: FileType, path: TreePath) -> BlocktreeError {
     BlocktreeError(
-      code: .failedPrecondition, reason: type == .directory ? .isDirectory : .wrongType, message: "This is no file.",
+      code: .failedPrecondition, reason: type == .directory ? .isDirectory : .wrongType, message: "This is not a file.",
       metadata: ["path": "\(path)"])
   }
 }

@@ -100,7 +100,7 @@ struct RecordVerifier: Sendable {
     _ isValid: (VerifyingKey) -> Bool
   ) {
     switch signer {
-    case nil: report.note(part, "the certificates of its signer are not there")
+    case nil: report.note(part, "the certificates of its signer are missing")
     case .failure(let error): report.note(part, "the certificate of its signer does not verify: \(error.sentence)")
     case .success(let signer):
       report.add(signer.path, digest, isProcess: signer.isProcess)

@@ -87,7 +87,7 @@ package final class SealedDirectory: Sendable {
     try await self.withFile(path) { found in
       guard found.type == .symbolicLink else {
         throw BlocktreeError(
-          code: .failedPrecondition, reason: .wrongType, message: "This is no symbolic link.",
+          code: .failedPrecondition, reason: .wrongType, message: "This is not a symbolic link.",
           metadata: ["path": "\(path)"])
       }
       var content = try await self.lazyContent(of: found)
@@ -275,7 +275,7 @@ package final class SealedDirectory: Sendable {
 
   private static func notDirectory(_ path: TreePath) -> BlocktreeError {
     BlocktreeError(
-      code: .failedPrecondition, reason: .notDirectory, message: "This is no directory.",
+      code: .failedPrecondition, reason: .notDirectory, message: "This is not a directory.",
       metadata: ["path": "\(path)"])
   }
 }

@@ -137,7 +137,7 @@ final class SealedInodeReader: Sendable {
       }
     }
     if let type = inode.type, type != record.attributes.part.type {
-      throw BlocktreeError.damaged(inode.file, "It is no \(type), as its name says")
+      throw BlocktreeError.damaged(inode.file, "Its directory names the wrong type, \(type)")
     }
     return record
   }
@@ -171,9 +171,9 @@ final class SealedInodeReader: Sendable {
     let message =
       switch (keys.isEmpty, inode.type) {
       case (true, nil):
-        "the readcap of \(self.caller.credential.path) for \(place) was taken back, or is of former keys"
+        "the readcap of \(self.caller.credential.path) for \(place) was taken back, or is for older keys"
       case (true, _): "\(place) is cut off from the directory above, and there is no readcap of it"
-      case (false, _): "\(place) was given a new key (epoch \(epoch)), and the one at hand is of a former epoch"
+      case (false, _): "\(place) was given a new key (epoch \(epoch)), and the available key is from an earlier epoch"
       }
     let error = BlocktreeError(
       code: .failedPrecondition, reason: .noKey, message: message,

@@ -73,7 +73,7 @@ package struct StoredFileVerifier: Sendable {
   package func unverifiedRecord(of file: FileID) async throws -> InodeRecord {
     guard let record = try await self.unverifiedRecords(of: [file]).first ?? nil else {
       throw BlocktreeError(
-        code: .notFound, reason: .notFound, message: "There is no such inode.", metadata: ["file": "\(file)"])
+        code: .notFound, reason: .notFound, message: "The inode does not exist.", metadata: ["file": "\(file)"])
     }
     return record
   }

@@ -58,7 +58,7 @@ struct BlocktreeCluster: MeasuredCluster {
     let process = try self.members.start(
       member, self.programs.btnodePath, ["run", "--dir", self.nodeDirectory(member)], log: self.log)
     guard let line = try await process.line(within: Self.processTimeout), line.hasPrefix("ready ") else {
-      throw BenchFailure("member \(member) did not get ready\(ExternalProgram.tail(of: self.log))")
+      throw BenchFailure("member \(member) did not become ready\(ExternalProgram.tail(of: self.log))")
     }
   }
 

@@ -6,42 +6,44 @@ internal import ArgumentParser
 struct ClusterCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "cluster",
-    abstract: "Measures a cluster of processes, beside one of etcd.",
+    abstract: "Measures a Blocktree cluster, and compares it with an etcd cluster.",
     discussion: """
-      Both have their members on this machine, speak mutual TLS, and sync what they acknowledge. Values and sectors \
-      have 4 KiB. Each load is tried with one connection, several, and several processes of the client, and the best counts.
-      They take turns: each load of the one stands beside the same load of the other, and whoever waits stands still.
-      Figures are medians of all runs, with the lowest and the highest; ratios are taken in each run. When a phase fails, \
-      the others are measured all the same, and the exit status is 1. Programs to compare with may be missing.
+      Both clusters run on this machine, use mutual TLS, and sync each write before they acknowledge it. Values and \
+      sectors are 4 KiB. Each load runs with one connection, several connections, and several client processes; the \
+      best result counts.
+      The clusters alternate for each load, and the waiting cluster is paused.
+      Figures are medians of all runs, with the lowest and the highest value; ratios are computed per run. The \
+      programs for the comparison are optional.
+      If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
   @Option(
     help: ArgumentHelp(
-      "Measure only this, may be repeated: \(ClusterPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
+      "Run only this phase; may be repeated: \(ClusterPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
       valueName: "name"))
   var only: [ClusterPhase] = []
 
   @Option(
     name: .customLong("peer"),
-    help: ArgumentHelp("Measure only this one's cluster: etcd or blocktree.", valueName: "name"))
+    help: ArgumentHelp("Measure only this system: etcd or blocktree.", valueName: "name"))
   var onlySystem: ClusterSystem?
 
   @Option(help: "How many members each cluster has.")
   var members = 3
 
-  @Option(help: "How often loads are measured.")
+  @Option(help: "The number of runs of each load.")
   var runs: Int?
 
-  @Option(name: .customLong("trials"), help: "How often a leader is killed in each run.")
+  @Option(name: .customLong("trials"), help: "How many times the leader is killed in each run.")
   var failoverTrialCount: Int?
 
   @Option(
     name: .customLong("in-flight"),
     help: ArgumentHelp(
-      "Measure with so many operations in flight, may be repeated. Default: 1, 16, 64 and 256.", valueName: "number"))
+      "The number of operations in flight; may be repeated. Default: 1, 16, 64 and 256.", valueName: "number"))
   var inFlightCounts: [Int] = []
 
-  @Option(help: ArgumentHelp("Where scripts/install-etcd has put etcd and its load.", valueName: "dir"))
+  @Option(help: ArgumentHelp("The output directory of scripts/install-etcd.", valueName: "dir"))
   var etcd = ".build/etcd/bin"
 
   @OptionGroup
@@ -49,14 +51,14 @@ struct ClusterCommand: AsyncParsableCommand {
 
   func validate() throws {
     guard (1...100).contains(self.runs ?? 1), (1...100).contains(self.failoverTrialCount ?? 1) else {
-      throw ValidationError("There can be 1 to 100 runs and trials.")
+      throw ValidationError("--runs and --trials must be 1 to 100.")
     }
     guard (1...7).contains(self.members) else { throw ValidationError("A cluster can have 1 to 7 members.") }
     guard self.inFlightCounts.allSatisfy({ (1...4_096).contains($0) }) else {
-      throw ValidationError("There can be 1 to 4096 operations in flight.")
+      throw ValidationError("The number of operations in flight must be 1 to 4096.")
     }
     guard self.members >= 3 || (!self.only.isEmpty && !self.only.contains(.failover)) else {
-      throw ValidationError("Without its leader a cluster of less than three members is gone: use --only.")
+      throw ValidationError("Failover needs at least three members; choose other phases with --only.")
     }
   }
 

@@ -7,7 +7,7 @@ internal import Foundation
 /// `btbench cluster-load`: generates load for `btbench cluster`, in one or several processes.
 struct ClusterLoadCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "cluster-load", abstract: "Keeps a domain's processes busy, and prints what came of it as JSON.",
+    commandName: "cluster-load", abstract: "Keeps a domain's processes busy, and prints the results as JSON.",
     shouldDisplay: false)
 
   @Option var profile: String
@@ -26,7 +26,7 @@ struct ClusterLoadCommand: AsyncParsableCommand {
     guard (1...4_096).contains(self.inFlight), (1...64).contains(self.connections),
       self.operationTimeoutMilliseconds > 0,
       (1...600_000).contains(self.milliseconds)
-    else { throw ValidationError("A number is out of its range.") }
+    else { throw ValidationError("A number is out of range.") }
   }
 
   func run() async throws {

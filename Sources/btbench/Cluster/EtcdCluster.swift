@@ -20,7 +20,7 @@ struct EtcdCluster: MeasuredCluster {
   ///   - directory: on the disk to be measured; must not exist.
   init(_ count: Int, programs: String, directory: String) async throws {
     for name in ["etcd", "etcdload"] where !FileManager.default.isExecutableFile(atPath: "\(programs)/\(name)") {
-      throw MissingProgram("\(programs)/\(name) is missing: scripts/install-etcd")
+      throw MissingProgram("\(programs)/\(name) is missing; run scripts/install-etcd")
     }
     self.members = MemberProcesses(count)
     self.programDirectory = programs

@@ -42,7 +42,7 @@ extension MeasuredCluster {
       if let leader = try await self.leader() { return leader }
       try await Task.sleep(for: .milliseconds(100))
     }
-    throw BenchFailure("there is no leader that all members know\n\(await self.describeLeaderSeenByEachMember())")
+    throw BenchFailure("the members do not agree on a leader\n\(await self.describeLeaderSeenByEachMember())")
   }
 
   func stop() async throws { try await self.members.stop(log: self.log) }

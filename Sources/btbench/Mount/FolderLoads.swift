@@ -42,7 +42,7 @@ struct FolderLoads: Sendable {
     defer { close(file) }
     for index in 0..<self.pieceCount {
       try Self.readAll(&piece, file, at: index * piece.count, self.largeFilePath)
-      guard piece == expected else { throw BenchFailure("\(self.largeFilePath) is not as it was written") }
+      guard piece == expected else { throw BenchFailure("\(self.largeFilePath) differs from the written data") }
     }
     return ConcurrentLoad.rate(self.pieceCount * piece.count, since: start) / 1e6
   }

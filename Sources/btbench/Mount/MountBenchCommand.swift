@@ -6,31 +6,31 @@ internal import ArgumentParser
 struct MountBenchCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "mount",
-    abstract: "Measures a mounted directory, beside a folder of the disk.",
+    abstract: "Measures a mounted directory, and compares it with a local folder.",
     discussion: """
-      Three processes of this machine serve the directory, over mutual TLS. It is mounted twice: as 'btrpc mount' does it \
-      by itself, and with '--cache 1'. Programs use one folder after the other, in each run.
-      When a phase fails, the others are measured all the same, and the exit status is 1.
+      Three processes of this machine serve the directory, over mutual TLS. It is mounted twice: with the defaults of \
+      'btrpc mount', and with '--cache 1'. Each run measures the folders one after the other.
+      If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
   @Option(
     help: ArgumentHelp(
-      "Measure only this, may be repeated: \(MountPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
+      "Run only this phase; may be repeated: \(MountPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
       valueName: "name"))
   var only: [MountPhase] = []
 
   @Option(help: "How many processes serve the directory.")
   var members = 3
 
-  @Option(help: "How often everything is measured.")
+  @Option(help: "The number of runs.")
   var runs: Int?
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("There can be 1 to 100 runs.") }
-    guard (1...7).contains(self.members) else { throw ValidationError("There can be 1 to 7 processes.") }
+    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
+    guard (1...7).contains(self.members) else { throw ValidationError("The number of processes must be 1 to 7.") }
   }
 
   func run() async throws {

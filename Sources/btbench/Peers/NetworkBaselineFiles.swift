@@ -52,7 +52,7 @@ struct NetworkBaselineFiles: Sendable {
   func startServer(_ program: String, _ arguments: [String]) async throws -> NodeChildProcess {
     let process = try ExternalProgram.start(program, arguments, log: self.log)
     guard try await process.line(within: Self.processTimeout) == "ready" else {
-      throw BenchFailure("\(program) did not get ready\(ExternalProgram.tail(of: self.log))")
+      throw BenchFailure("\(program) did not become ready\(ExternalProgram.tail(of: self.log))")
     }
     return process
   }
@@ -81,7 +81,7 @@ struct LoadGeneratorProgram: Sendable {
       ], log: self.log)
     guard let line = lines.last, let answer = try? JSONDecoder().decode(LoadOutput.self, from: Data(line.utf8)),
       answer.seconds > 0
-    else { throw BenchFailure("its load reported nothing\(ExternalProgram.tail(of: self.log))") }
+    else { throw BenchFailure("the load generator gave no result\(ExternalProgram.tail(of: self.log))") }
     return Double(answer.count) / answer.seconds
   }
 }

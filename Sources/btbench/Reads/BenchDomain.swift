@@ -100,7 +100,7 @@ struct BenchDomain: Sendable {
       process, self.programs.btnodePath, ["run", "--dir", self.nodeDirectory(process), "--config", settings],
       log: self.log)
     guard let line = try await started.line(within: Self.processTimeout), line.hasPrefix("ready ") else {
-      throw BenchFailure("a process of \(directory) did not get ready")
+      throw BenchFailure("a process of \(directory) did not become ready")
     }
     let address = try NodePrograms.address(of: self.nodeDirectory(process))
     self.addressesByDirectory[directory, default: []].append(address)
@@ -116,9 +116,9 @@ struct BenchDomain: Sendable {
     while true {
       do {
         if try await condition() { return }
-        guard ContinuousClock.now < deadline else { throw BenchFailure("this never came true: \(what)") }
+        guard ContinuousClock.now < deadline else { throw BenchFailure("timed out waiting until \(what)") }
       } catch let error as BlocktreeError {
-        guard ContinuousClock.now < deadline else { throw BenchFailure("this never came true: \(what): \(error)") }
+        guard ContinuousClock.now < deadline else { throw BenchFailure("timed out waiting until \(what): \(error)") }
       }
       try await Task.sleep(for: .milliseconds(20))
     }

@@ -20,7 +20,7 @@ struct BenchReader: Sendable {
 
   func readSmallFile() async throws {
     guard try await self.client.readAll(self.smallFilePath).bytes == Self.smallContent else {
-      throw BenchFailure("\(self.smallFilePath) was not read as it was written")
+      throw BenchFailure("\(self.smallFilePath) differs from the written data")
     }
   }
 

@@ -68,7 +68,7 @@ struct ProcessSearchLoads: Sendable {
   private static func countFindRoundTrips(_ scope: String, _ client: Client, refresh: Bool = false) async throws -> Int
   {
     let result = try await client.find(.contained, service: "filesystem", scope: scope, refresh: refresh)
-    guard result.found.directory == scope else { throw BenchFailure("nobody was found in \(scope)") }
+    guard result.found.directory == scope else { throw BenchFailure("no process was found in \(scope)") }
     return result.steps.count { step in
       if case .asking = step.event { return true }
       return false

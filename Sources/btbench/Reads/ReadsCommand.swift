@@ -6,21 +6,22 @@ internal import ArgumentParser
 struct ReadsCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "reads",
-    abstract: "Measures reads of what other clusters serve and store.",
+    abstract: "Measures reads of files that other clusters serve or store.",
     discussion: """
-      Makes a domain on this machine with a directory whose own processes serve it, and one whose own processes only \
-      store. A client that knew the root's processes alone reads over a warm route, beside one that begins at the \
-      directory's own. All take turns within each round, and so do two of the same kind: what these differ by is noise.
-      When a phase fails, the others are measured all the same, and the exit status is 1.
+      Creates a domain on this machine with two directories that have their own processes: those of the first serve \
+      its files, and those of the second only store them. A client that starts at the root's processes reads over a \
+      cached route. It is compared with a client that starts at the directory's processes. The clients alternate in \
+      each round. Two of them are identical, so their difference shows the noise.
+      If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(help: "How many processes the root directory and the delegated one have, each: 1 to 5.")
+  @Option(help: "The number of processes for the root directory, and for the delegated directory: 1 to 5.")
   var members = 1
 
-  @Option(help: "How often everything is measured.")
+  @Option(help: "The number of rounds.")
   var rounds: Int?
 
-  @Option(help: "How many delegations lie one inside the other where processes are looked for: 1 to 8.")
+  @Option(help: "The number of nested delegations for measuring process searches: 1 to 8.")
   var depth: Int?
 
   @OptionGroup

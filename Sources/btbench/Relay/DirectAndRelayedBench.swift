@@ -59,7 +59,7 @@ struct DirectAndRelayedBench: Sendable {
 
   private func run(_ record: inout RunResults) async throws {
     if self.includesFilesAndRelay {
-      record.addNote("Client, relay and target share this machine's processors: what the relay uses, the others lack.")
+      record.addNote("Client, relay and target share this machine's processors, so they compete for them.")
     }
     var domain = try BenchDomain(2, node: self.btnodePath, tool: self.btrpcPath, directory: self.directory)
     try await record.attempt("relay", log: domain.log) { try await self.measure(&domain, &$0) }
@@ -78,7 +78,7 @@ struct DirectAndRelayedBench: Sendable {
         Self.delegatedDirectory,
       ], log: domain.log)
     defer { echo.signal(SIGKILL) }
-    guard try await echo.line(within: .seconds(30)) == "hosting" else { throw BenchFailure("nobody answers messages") }
+    guard try await echo.line(within: .seconds(30)) == "hosting" else { throw BenchFailure("message-echo failed") }
     let (direct, relayed) = (
       try domain.connectionProfile(startingIn: Self.delegatedDirectory), try domain.connectionProfile(startingIn: "/")
     )
@@ -166,7 +166,7 @@ struct DirectAndRelayedBench: Sendable {
       let reads = try await client.onEventLoop {
         try await load.measureCallRate {
           guard try await client.readAll("\(Self.delegatedDirectory)/small").bytes == Self.smallContent else {
-            throw BenchFailure("\(Self.delegatedDirectory)/small is not as it was written")
+            throw BenchFailure("\(Self.delegatedDirectory)/small differs from the written data")
           }
           return true
         }

@@ -8,7 +8,7 @@ internal import Synchronization
 /// `btbench message-echo`: answers the messages of `btbench relay`.
 struct MessageEchoCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "message-echo", abstract: "Hosts services that answer with what they were sent, or say how often.",
+    commandName: "message-echo", abstract: "Hosts two services: one echoes messages, and one counts them.",
     shouldDisplay: false)
 
   /// The service that returns each message.

@@ -6,22 +6,23 @@ internal import ArgumentParser
 struct RelayCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "relay",
-    abstract: "Measures reads and messages over a relay, and beside it over a connection of one's own.",
+    abstract: "Measures reads and messages over a relay and over a direct connection.",
     discussion: """
-      Makes a domain on this machine with a process that tells others to dial an address at which nobody listens, as if a
-      firewall stood before it: who comes from the root's process reaches it through that one. Others know where it is.
-      NATS and Erlang's distribution carry the same messages over mutual TLS, where their programs are there. All do so \
-      once more while other programs compute on all cores.
-      When a phase fails, the others are measured all the same, and the exit status is 1.
+      Creates a domain on this machine with a process that publishes an unreachable address, as if it were behind a \
+      firewall. A client that starts at the root's process reaches it through that process, as a relay. A client that \
+      knows its real address connects directly.
+      NATS and Erlang's distribution carry the same messages over mutual TLS, if they are installed. Messages are \
+      measured again while other programs keep all cores busy.
+      If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(help: "How often everything is measured.")
+  @Option(help: "The number of rounds.")
   var rounds: Int?
 
-  @Flag(help: "Measures messages over a connection of one's own, and nothing else.")
+  @Flag(help: "Measure only messages over a direct connection.")
   var onlyMessages = false
 
-  @Option(help: ArgumentHelp("Where scripts/install-peers has put NATS and Erlang.", valueName: "dir"))
+  @Option(help: ArgumentHelp("The output directory of scripts/install-peers.", valueName: "dir"))
   var peers = ".build/peers"
 
   @OptionGroup

@@ -7,13 +7,13 @@ internal import Foundation
 struct TableCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "table",
-    abstract: "Joins what benchmarks have written with --json into one table.",
+    abstract: "Joins the --json results of benchmarks into one table.",
     discussion: """
-      The table is Markdown: what is compared, in medians, with the lowest and the highest in parentheses, and the ratio \
-      of ours to the other's, taken in each run. Where several files have a row of the same name, the last one's counts.
+      Prints a Markdown table of medians, with the lowest and the highest value in parentheses. The ratio of Blocktree \
+      to the other system is computed per run. If several files have a row of the same name, the last file wins.
       """)
 
-  @Argument(help: ArgumentHelp("What a benchmark has written.", valueName: "file"), completion: .file())
+  @Argument(help: ArgumentHelp("Files that benchmarks wrote with --json.", valueName: "file"), completion: .file())
   var files: [String]
 
   func run() throws {
@@ -21,7 +21,7 @@ struct TableCommand: ParsableCommand {
       do {
         return try JSONDecoder().decode(BenchResults.self, from: Data(contentsOf: URL(fileURLWithPath: file)))
       } catch {
-        throw BenchFailure("\(file) is nothing that a benchmark has written: \(error)")
+        throw BenchFailure("\(file) is not a benchmark result: \(error)")
       }
     }
     print(JoinedTable(results).markdown)

@@ -8,28 +8,28 @@ internal import Foundation
 struct RoutesCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "routes",
-    abstract: "Measures the trie of routes, and simulates domains that find by it.",
+    abstract: "Measures the trie of routes, and simulates domains that use it to find processes.",
     discussion: """
       The trie is filled with scopes of a few sites, users and projects. The domains run in virtual time: their figures \
       are counts, the same for each run with the same seed, and say nothing about this machine.
       """)
 
-  @Option(help: "How many scopes the trie gets.")
+  @Option(help: "The number of scopes in the trie.")
   var scopes = 1_000_000
 
-  @Option(help: "How often lookups are measured.")
+  @Option(help: "The number of runs of the lookups.")
   var runs = 5
 
   @Option(
     name: .customLong("processes"),
     help: ArgumentHelp(
-      "Simulate a domain of so many processes, may be repeated. Default: 100, 1000 and 10000.", valueName: "number"))
+      "Simulate a domain of this many processes; may be repeated. Default: 100, 1000 and 10000.", valueName: "number"))
   var processCounts: [Int] = []
 
-  @Option(help: "Of the domains.")
+  @Option(help: "The random seed for the simulated domains.")
   var seed: UInt64 = 1
 
-  @Option(help: ArgumentHelp("Write all figures there.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("Write all figures to this file.", valueName: "file"), completion: .file())
   var json: String?
 
   @Flag(help: "A smoke run: a small trie, and small domains.")

@@ -15,18 +15,18 @@ struct SafeguardsCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Measure only this, may be repeated: \(SafeguardPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
+      "Run only this phase; may be repeated: \(SafeguardPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
       valueName: "name"))
   var only: [SafeguardPhase] = []
 
-  @Option(help: "How often everything is measured.")
+  @Option(help: "The number of runs.")
   var runs: Int?
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("There can be 1 to 100 runs.") }
+    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
   }
 
   func run() async throws {

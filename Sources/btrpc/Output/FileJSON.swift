@@ -117,7 +117,7 @@ extension FileInfo {
     }
     for principal in self.readcaps { rows.append(["readcap:", Terminal.escaped(principal)]) }
     if case .kept(let seconds) = self.trash {
-      rows.append(["trash:", seconds == 0 ? "off" : "what is removed is kept for \(TrashRetention.text(seconds))"])
+      rows.append(["trash:", seconds == 0 ? "off" : "removed files are kept for \(TrashRetention.text(seconds))"])
     }
     for (name, time) in [
       ("modified:", self.modified), ("changed:", self.changed), ("accessed:", self.accessed),

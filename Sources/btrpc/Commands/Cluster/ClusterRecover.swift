@@ -68,7 +68,7 @@ package struct ClusterRecover: ClientCommand {
     if !self.options.json { for line in table.lines { try CommandOutput.printLine(line) } }
     guard table.objections.isEmpty || self.acceptLoss else {
       throw CommandFailure(
-        "nothing was changed: \(table.objections.joined(separator: "; ")). To recover all the same, use --accept-loss")
+        "nothing was changed: \(table.objections.joined(separator: "; ")). To recover anyway, use --accept-loss")
     }
     let status: Blocktree_V1_ClusterServiceGetStatusResponse
     do {

@@ -79,7 +79,7 @@ extension Diagnosis {
       return finding("nothing listens at \(address)", "start \(it) on its machine", "btnode run --dir DIR")
     case .timedOut:
       return finding(
-        "nothing comes back from \(address)",
+        "no response from \(address)",
         "check that \(isOne ? "its machine runs" : "their machines run"), and that no firewall blocks the way")
     case .noRoute:
       return finding("this machine has no route to \(address)", "check its network", "ip route")

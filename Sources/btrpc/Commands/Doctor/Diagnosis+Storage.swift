@@ -61,7 +61,7 @@ extension Diagnosis {
           guard cluster.answeringMemberIDs.contains(member.member) else { return nil }
           let time = Format.duration(.milliseconds(Int64(clamping: silence)))
           return Finding(
-            .warning, [name], "\(leader) has heard nothing of \(name) for \(time), though it answers here",
+            .warning, [name], "\(leader) has not heard from \(name) for \(time), though it answers here",
             "check the network between their machines", command)
         }
         guard lag > self.lagEntriesMax else { return nil }

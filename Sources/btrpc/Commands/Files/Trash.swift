@@ -204,7 +204,7 @@ package struct TrashRestore: ClientCommand {
   package init() {}
 
   package func validate() throws {
-    if self.id != nil, self.originalPaths.count > 1 { throw ValidationError("An id is that of one path.") }
+    if self.id != nil, self.originalPaths.count > 1 { throw ValidationError("With --id, name only one path.") }
   }
 
   package func run(_ client: Client) async throws {

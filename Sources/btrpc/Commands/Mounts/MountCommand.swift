@@ -319,7 +319,7 @@ package struct MountCommand: AsyncParsableCommand {
     CommandOutput.printError(
       Terminal.escaped(
         "btrpc: warning: \(names) and \(mountFolder.path) show the same files; do not copy or move files from one of these "
-          + "folders to the other: programs could replace a file by itself; what they remove or replace there can be "
+          + "folders to the other: programs could replace a file by itself; files that they remove or replace can be "
           + "restored for a day, with 'btrpc trash restore'"))
   }
 

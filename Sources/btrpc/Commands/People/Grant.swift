@@ -44,7 +44,7 @@ package struct Grant: ClientCommand {
       With --parent, a directory that was cut off from its parent directory is joined to it again. For this, a process \
       of the parent directory must have been granted the key.
 
-      It takes the owner of the file, or of the root directory.
+      Only the owner of the file or of the root directory can do this.
 
       EXAMPLES:
         btrpc grant /projects/x /people/bob --permission rwx
@@ -82,7 +82,7 @@ package struct Grant: ClientCommand {
   package func validate() throws {
     if self.rejoinsParent {
       guard self.principal == nil, self.permission == nil, !self.key, !self.group else {
-        throw ValidationError("--parent stands alone: the directory above is meant.")
+        throw ValidationError("--parent takes no principal and no other options.")
       }
     } else if self.principal == nil {
       throw ValidationError("Name a principal, or use --parent.")
@@ -134,7 +134,7 @@ package struct Revoke: ClientCommand {
       processes of the directories above cannot read the directory. Another principal must have been granted the key \
       first. To be able to join the directory again, also grant the key to a process of the parent directory first.
 
-      It takes the owner of the file, or of the root directory.
+      Only the owner of the file or of the root directory can do this.
 
       EXAMPLES:
         btrpc revoke /projects/x /people/bob
@@ -165,7 +165,7 @@ package struct Revoke: ClientCommand {
   package func validate() throws {
     if self.cutsOffFromParent {
       guard self.principal == nil, !self.group, !self.taskWaitFlags.wait else {
-        throw ValidationError("--parent stands alone: the directory above is meant.")
+        throw ValidationError("--parent takes no principal and no other options.")
       }
     } else if self.principal == nil {
       throw ValidationError("Name a principal, or use --parent.")
@@ -215,7 +215,7 @@ package struct Rekey: ClientCommand {
       The old keys cannot decrypt anything that is written from now on. Existing data is encrypted again in the \
       background; see 'btrpc tasks'. Principals that were granted the old key get the new one.
 
-      It takes the owner of the file, or of the root directory.
+      Only the owner of the file or of the root directory can do this.
 
       EXAMPLES:
         btrpc rekey /projects/x --wait

@@ -106,17 +106,17 @@ package struct ProcessInvite: ClientCommand {
   @OptionGroup package var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The services that the process hosts, with commas between.", valueName: "services"),
+    help: ArgumentHelp("The services that the process hosts, separated by commas.", valueName: "services"),
     completion: .list(["sector,filesystem", "sector", "filesystem"]))
   var services = "sector,filesystem"
 
-  @Flag(name: .customLong("any-service"), help: "Take names of services that look like misspelt ones.")
+  @Flag(name: .customLong("any-service"), help: "Accept names of services that look misspelt.")
   var acceptsMisspeltNames = false
 
   @OptionGroup var invitation: InviteOptions
 
   @Argument(
-    help: "The path of the new credential; the process serves the directory that it lies in.",
+    help: "The path of the new credential; the process serves the directory that contains it.",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
