@@ -326,7 +326,7 @@ extension LinksPart: RecordPart {
 }
 
 extension Signed {
-  package init(_ message: Blocktree_V1_SignedPart) throws(RecordError) {
+  package convenience init(_ message: Blocktree_V1_SignedPart) throws(RecordError) {
     try self.init(
       body: Array(message.body), signature: BatchSignature(message.signature),
       signer: Digest32(message.signer, field: "signer"))
@@ -342,7 +342,7 @@ extension Signed {
 }
 
 extension Acceptance {
-  package init(_ message: Blocktree_V1_Acceptance) throws(RecordError) {
+  package convenience init(_ message: Blocktree_V1_Acceptance) throws(RecordError) {
     try self.init(
       signature: BatchSignature(message.signature), signer: Digest32(message.signer, field: "acceptance.signer"),
       accepted: message.acceptedNs)

@@ -196,7 +196,9 @@ package struct OperationID: Hashable, Sendable {
 }
 
 /// A part of a record with its signature, together with the exact bytes that were signed.
-package struct Signed<Part: RecordPart>: Hashable, Sendable {
+///
+/// A class, because one request copies a record many times, and a reference is cheaper to copy than all fields.
+package final class Signed<Part: RecordPart>: Hashable, Sendable {
   package let part: Part
   /// The bytes that were signed.
   package let body: [UInt8]
@@ -224,7 +226,7 @@ package struct Signed<Part: RecordPart>: Hashable, Sendable {
     self.signerChainDigest = signer
   }
 
-  package static func == (left: Self, right: Self) -> Bool {
+  package static func == (left: Signed, right: Signed) -> Bool {
     left.digest == right.digest && left.signerChainDigest == right.signerChainDigest
       && left.signature == right.signature
   }
@@ -289,7 +291,7 @@ package struct InodeRecord: Hashable, Sendable {
 }
 
 /// The cluster's signed statement that the record's signers had the necessary permissions at the time of the commit.
-package struct Acceptance: Hashable, Sendable {
+package final class Acceptance: Hashable, Sendable {
   package let signature: BatchSignature
   package let signerChainDigest: Digest32
   /// Nanoseconds since 1970 UTC.
@@ -300,6 +302,13 @@ package struct Acceptance: Hashable, Sendable {
     self.signerChainDigest = signer
     self.accepted = accepted
   }
+
+  package static func == (left: Acceptance, right: Acceptance) -> Bool {
+    left.accepted == right.accepted && left.signerChainDigest == right.signerChainDigest
+      && left.signature == right.signature
+  }
+
+  package func hash(into hasher: inout Hasher) { hasher.combine(self.signature) }
 }
 
 /// Reasons why a record is invalid.

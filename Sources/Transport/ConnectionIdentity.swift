@@ -12,12 +12,21 @@ package struct ConnectionIdentity: Sendable {
 }
 
 /// Transport data that the handler of a call can read.
-struct CallOrigin: ServerContext.TransportSpecific {
+///
+/// A class, because handlers look it up several times in each call.
+final class CallOrigin: ServerContext.TransportSpecific {
   let connection: ConnectionIdentity
   let direct: DirectStream?
   let executor: EventLoopExecutor
   /// Whether only the leader of the cluster should perform the call; see ``LeaderOnlyHeader``.
   let requiresLeader: Bool
+
+  init(connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool) {
+    self.connection = connection
+    self.direct = direct
+    self.executor = executor
+    self.requiresLeader = requiresLeader
+  }
 }
 
 extension ServerContext {

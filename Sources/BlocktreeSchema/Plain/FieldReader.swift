@@ -57,9 +57,10 @@ struct FieldReader {
   mutating func data() throws(UnsupportedEncoding) -> [UInt8] { Array(self.bytes[try self.lengthDelimitedRange()]) }
 
   mutating func string() throws(UnsupportedEncoding) -> String {
-    guard let text = String(validating: self.bytes[try self.lengthDelimitedRange()], as: UTF8.self) else {
-      throw UnsupportedEncoding()
-    }
+    let bytes = self.bytes[try self.lengthDelimitedRange()]
+    // Most texts are ASCII. The validating initializer is not specialised, and takes several times as long.
+    if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
+    guard let text = String(validating: bytes, as: UTF8.self) else { throw UnsupportedEncoding() }
     return text
   }
 
