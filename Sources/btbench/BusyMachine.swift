@@ -7,6 +7,9 @@ internal import Node
 
 /// Simulates a busy machine: runs other processes that compute on all cores.
 enum BusyMachine {
+  /// The suffix of figures that were measured on a busy machine.
+  static let figureSuffix = ".busy"
+
   /// Runs `body` while the other processes compute.
   ///
   /// - Parameter program: the path of this program.

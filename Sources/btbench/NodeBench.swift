@@ -13,23 +13,14 @@ struct NodeBench: Sendable {
   let directory: String
   let btnodePath: String
   let btrpcPath: String
+  let btbenchPath: String
   /// The directory with the load generator for grpc-go.
   let grpcLoadDirectory: String
 
   private static let comparisons: [SystemComparison] = {
     let files = TLSBaseline.cipherSuites.map { SystemComparison.ReferenceFigure(name: "nginx", figure: $0.name) }
-    let inFlight = GoGRPCClientLoads.smallCallsInFlight
-    return [
-      SystemComparison(
-        "a Go client: smallest calls, \(inFlight) in flight", "go.health.\(inFlight)",
-        beside: [.init(name: "grpc-go", figure: GRPCBaseline.smallFigureName)]),
-      SystemComparison("a Go client: Stat, \(inFlight) in flight", "go.stat.\(inFlight)"),
-    ]
-      + GoGRPCClientLoads.readFigures.map { inFlight, name in
-        SystemComparison(
-          "a Go client: files of 4 KiB, \(inFlight) in flight", name,
-          beside: [.init(name: "grpc-go", figure: GRPCBaseline.figureName(inFlight: inFlight))])
-      } + [
+    return Self.smallCallComparisons(suffix: "", words: "")
+      + Self.smallCallComparisons(suffix: BusyMachine.figureSuffix, words: " on a busy machine") + [
         SystemComparison("a Go client: large file, read", "go.download", beside: files),
         SystemComparison("start of btrpc", CommandStartBench.figureName),
         SystemComparison("one process: large file, written", "transfer.write", beside: files),
@@ -37,12 +28,34 @@ struct NodeBench: Sendable {
       ]
   }()
 
+  /// - Parameters:
+  ///   - suffix: added to the figures' names.
+  ///   - words: added to the rows' names.
+  private static func smallCallComparisons(suffix: String, words: String) -> [SystemComparison] {
+    let inFlight = GoGRPCClientLoads.smallCallsInFlight
+    let reads = GoGRPCClientLoads.readFigures.map { inFlight, name in
+      SystemComparison(
+        "a Go client: files of 4 KiB, \(inFlight) in flight\(words)", name + suffix,
+        beside: [.init(name: "grpc-go", figure: GRPCBaseline.figureName(inFlight: inFlight) + suffix)])
+    }
+    return [
+      SystemComparison(
+        "a Go client: smallest calls, \(inFlight) in flight\(words)", "go.health.\(inFlight)\(suffix)",
+        beside: [.init(name: "grpc-go", figure: GRPCBaseline.smallFigureName + suffix)]),
+      SystemComparison("a Go client: Stat, \(inFlight) in flight\(words)", "go.stat.\(inFlight)\(suffix)"),
+    ] + reads
+  }
+
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
     return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
   }
 
   private var log: String { "\(self.directory)/node.log" }
+
+  private var grpcBaseline: GRPCBaseline {
+    GRPCBaseline(scale: self.scale, programDirectory: self.grpcLoadDirectory, directory: "\(self.directory)/grpc")
+  }
 
   private func run(_ record: inout RunResults) async throws {
     var nodes = 0
@@ -86,11 +99,22 @@ struct NodeBench: Sendable {
     for (_, memory) in memories { memory.resetPeak() }
     try await withClient(node.ownerProfile) { client in
       let site = NodeMeasurements(node: node, client: client, scale: self.scale)
-      guard phase == .clients else { return try await site.measure(phase, &figures) }
       let loads = GoGRPCClientLoads(
         scale: self.scale, programDirectory: self.grpcLoadDirectory, node: node,
         logPathPrefix: "\(self.directory)/clients")
-      try await site.withTestFiles { try await loads.measureReads(small: $0, large: $1, &figures) }
+      switch phase {
+      case .clients:
+        try await site.withSmallFile { try await loads.measureSmallCalls(file: $0, &figures) }
+        try await site.withLargeFile { try await loads.measureDownload(file: $0, &figures) }
+      case .busy:
+        try await site.withSmallFile { file in
+          try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: "\(self.directory)/busy.log") {
+            try await self.grpcBaseline.measure(suffix: BusyMachine.figureSuffix, &figures)
+            try await loads.measureSmallCalls(file: file, suffix: BusyMachine.figureSuffix, &figures)
+          }
+        }
+      default: try await site.measure(phase, &figures)
+      }
     }
     for (name, memory) in memories {
       guard let peak = memory.peakMegabytes else { continue }
@@ -108,14 +132,10 @@ struct NodeBench: Sendable {
       let baseline = TLSBaseline(
         transferByteCount: self.scale.transferByteCount, directory: "\(self.directory)/tls")
       try await baseline.measure(&figures)
-    case .grpc:
-      try await GRPCBaseline(
-        scale: self.scale, programDirectory: self.grpcLoadDirectory, directory: "\(self.directory)/grpc"
-      )
-      .measure(&figures)
+    case .grpc: try await self.grpcBaseline.measure(&figures)
     case .start:
       try await CommandStartBench(btrpcPath: self.btrpcPath, log: "\(self.directory)/start.log").measure(&figures)
-    case .clients, .commits, .reads, .stat, .transfer, .files: break
+    case .clients, .busy, .commits, .reads, .stat, .transfer, .files: break
     }
   }
 

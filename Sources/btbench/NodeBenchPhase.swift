@@ -16,6 +16,8 @@ enum NodeBenchPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
   case start
   /// Calls from a Go client to the node.
   case clients
+  /// The small calls of `grpc` and `clients`, while other programs compute on all cores.
+  case busy
   /// Commits of single sectors.
   case commits
   /// Reads of single sectors.
@@ -31,7 +33,7 @@ enum NodeBenchPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
   var usesNode: Bool {
     switch self {
     case .disk, .crypto, .tls, .grpc, .start: false
-    case .clients, .commits, .reads, .stat, .transfer, .files: true
+    case .clients, .busy, .commits, .reads, .stat, .transfer, .files: true
     }
   }
 }

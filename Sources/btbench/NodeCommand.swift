@@ -6,30 +6,30 @@ internal import ArgumentParser
 struct NodeCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "node",
-    abstract: "Measures a node over mutual TLS, beside what the machine's disk and TLS give.",
+    abstract: "Measures a node over mutual TLS, beside the machine's disk, grpc-go and nginx.",
     discussion: """
-      Starts the btnode that lies beside this program, in a temporary directory. Figures are medians of all runs, with the \
-      lowest and the highest; ratios are taken in each run. When a phase fails, the others are measured all the same, \
-      and the exit status is 1. Programs to compare with may be missing; a note says so.
+      Starts the btnode beside this program, in a temporary directory. Figures are medians of all runs, with the lowest \
+      and the highest; ratios are taken in each run. If a phase fails, the other phases are still measured, and the exit \
+      status is 1. A note names the programs for comparison that are missing.
       """)
 
   @Option(
     help: ArgumentHelp(
-      "Measure only this, may be repeated: \(NodeBenchPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
+      "Run only this phase; may be repeated: \(NodeBenchPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
       valueName: "name"))
   var only: [NodeBenchPhase] = []
 
-  @Option(help: "How often everything is measured.")
+  @Option(help: "The number of runs.")
   var runs: Int?
 
-  @Option(help: ArgumentHelp("Where scripts/install-grpc has put the load of grpc-go.", valueName: "dir"))
+  @Option(help: ArgumentHelp("The folder into which scripts/install-grpc installs.", valueName: "dir"))
   var grpc = ".build/grpc"
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    if let runs, !(1...100).contains(runs) { throw ValidationError("There can be 1 to 100 runs.") }
+    if let runs, !(1...100).contains(runs) { throw ValidationError("--runs must be 1 to 100.") }
   }
 
   func run() async throws {
@@ -38,7 +38,8 @@ struct NodeCommand: AsyncParsableCommand {
       let bench = NodeBench(
         scale: self.common.quick ? .quick : .full, phases: phases, runCount: self.runs ?? (self.common.quick ? 1 : 3),
         directory: directory, btnodePath: self.common.btnodePath,
-        btrpcPath: self.common.btrpcPath, grpcLoadDirectory: self.grpc)
+        btrpcPath: self.common.btrpcPath, btbenchPath: "\(BTBench.programDirectory)/btbench",
+        grpcLoadDirectory: self.grpc)
       return await bench.run()
     }
   }

@@ -21,7 +21,7 @@ struct NodeMeasurements: Sendable {
 
   func measure(_ phase: NodeBenchPhase, _ figures: inout Figures) async throws {
     switch phase {
-    case .disk, .crypto, .tls, .grpc, .start, .clients: break
+    case .disk, .crypto, .tls, .grpc, .start, .clients, .busy: break
     case .commits:
       try await self.withSectorLoads { try await $0.measureCommitRates(&figures) }
     case .reads:
@@ -32,13 +32,20 @@ struct NodeMeasurements: Sendable {
     }
   }
 
-  /// Calls `body` with the paths of a small and a large file, and then removes both.
-  func withTestFiles(_ body: (String, String) async throws -> Void) async throws {
-    let (small, large) = ("\(Self.testDirectory)/small", "\(Self.testDirectory)/large")
-    try await self.client.write(PseudorandomData.bytes(Self.smallByteCount), to: small)
-    try await self.fileLoads.writeLargeFile(to: large)
-    try await body(small, large)
-    for path in [small, large] { try await self.client.remove(path) }
+  /// Calls `body` with the path of a file of 4 KiB, and then removes the file.
+  func withSmallFile(_ body: (String) async throws -> Void) async throws {
+    let path = "\(Self.testDirectory)/small"
+    try await self.client.write(PseudorandomData.bytes(Self.smallByteCount), to: path)
+    try await body(path)
+    try await self.client.remove(path)
+  }
+
+  /// Calls `body` with the path of a file of ``Scale/transferByteCount``, and then removes the file.
+  func withLargeFile(_ body: (String) async throws -> Void) async throws {
+    let path = "\(Self.testDirectory)/large"
+    try await self.fileLoads.writeLargeFile(to: path)
+    try await body(path)
+    try await self.client.remove(path)
   }
 
   /// Calls `body` with a connection of its own.
@@ -72,7 +79,7 @@ struct NodeMeasurements: Sendable {
       let rate = try await client.onEventLoop {
         try await load.measureCallRate {
           guard try await client.stat(path).size == UInt64(Self.smallByteCount) else {
-            throw BenchFailure("\(path) is not as it was written")
+            throw BenchFailure("\(path) differs from the written data")
           }
           return true
         }

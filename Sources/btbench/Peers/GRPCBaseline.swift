@@ -15,7 +15,8 @@ struct GRPCBaseline: Sendable {
   static func figureName(inFlight: Int) -> String { "grpc-go.\(inFlight)" }
   static let smallFigureName = "grpc-go.small.\(GoGRPCClientLoads.smallCallsInFlight)"
 
-  func measure(_ figures: inout Figures) async throws {
+  /// - Parameter suffix: added to the figures' names.
+  func measure(suffix: String = "", _ figures: inout Figures) async throws {
     let files = NetworkBaselineFiles(programDirectory: self.programDirectory, scratchDirectory: self.directory)
     let program = try files.requireProgram("grpcload", from: "scripts/install-grpc")
     defer { files.remove() }
@@ -29,11 +30,12 @@ struct GRPCBaseline: Sendable {
     let load = LoadGeneratorProgram(executable: program, arguments: arguments, log: files.log)
     for inFlight in SectorLoads.callsInFlight {
       figures.add(
-        Self.figureName(inFlight: inFlight), try await load.measureRate("call", inFlight: inFlight, self.scale),
+        Self.figureName(inFlight: inFlight) + suffix,
+        try await load.measureRate("call", inFlight: inFlight, self.scale),
         "reads/s")
     }
     figures.add(
-      Self.smallFigureName,
+      Self.smallFigureName + suffix,
       try await load.measureRate("small", inFlight: GoGRPCClientLoads.smallCallsInFlight, self.scale),
       "calls/s")
   }

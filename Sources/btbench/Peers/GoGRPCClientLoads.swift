@@ -17,36 +17,37 @@ struct GoGRPCClientLoads: Sendable {
   static let smallCallsInFlight = 64
 
   /// - Parameters:
-  ///   - small: a file of 4 KiB.
-  ///   - large: a file of ``Scale/transferByteCount``.
-  func measureReads(small: String, large: String, _ figures: inout Figures) async throws {
+  ///   - file: a file of 4 KiB.
+  ///   - suffix: added to the figures' names.
+  func measureSmallCalls(file: String, suffix: String = "", _ figures: inout Figures) async throws {
+    let load = try self.makeLoadGenerator(file)
+    let inFlight = Self.smallCallsInFlight
+    for operation in ["health", "stat"] {
+      let rate = try await load.measureRate(operation, inFlight: inFlight, self.scale)
+      figures.add("go.\(operation).\(inFlight)\(suffix)", rate, "calls/s")
+    }
+    for (inFlight, name) in Self.readFigures {
+      figures.add(name + suffix, try await load.measureRate("read", inFlight: inFlight, self.scale), "reads/s")
+    }
+  }
+
+  func measureDownload(file: String, _ figures: inout Figures) async throws {
+    let rate = try await self.makeLoadGenerator(file).measureRate("download", inFlight: 1, self.scale)
+    figures.add("go.download", rate / 1e6, "MB/s")
+  }
+
+  private func makeLoadGenerator(_ filePath: String) throws -> LoadGeneratorProgram {
     let profile = self.node.ownerProfile
     guard let point = profile.startingPoints.first, let process = point.path else {
       throw BenchFailure("the profile has no address")
     }
     let files = NetworkBaselineFiles(programDirectory: self.programDirectory, scratchDirectory: self.logPathPrefix)
-    let program = try files.requireProgram("grpcload", from: "scripts/install-grpc")
     let keys = self.node.profileDirectory
-    func makeLoadGenerator(_ filePath: String) -> LoadGeneratorProgram {
-      LoadGeneratorProgram(
-        executable: program,
-        arguments: [
-          "-address", "\(point.address)", "-ca", "\(keys)/root.pem", "-certificate", "\(keys)/credential.pem", "-key",
-          "\(keys)/key.pem", "-name", DomainPath(domain: profile.root.domain, path: process).dnsName, "-path", filePath,
-        ], log: "\(self.logPathPrefix).log")
-    }
-    let inFlight = Self.smallCallsInFlight
-    for operation in ["health", "stat"] {
-      figures.add(
-        "go.\(operation).\(inFlight)",
-        try await makeLoadGenerator(small).measureRate(operation, inFlight: inFlight, self.scale),
-        "calls/s")
-    }
-    for (inFlight, name) in Self.readFigures {
-      figures.add(
-        name, try await makeLoadGenerator(small).measureRate("read", inFlight: inFlight, self.scale), "reads/s")
-    }
-    figures.add(
-      "go.download", try await makeLoadGenerator(large).measureRate("download", inFlight: 1, self.scale) / 1e6, "MB/s")
+    return LoadGeneratorProgram(
+      executable: try files.requireProgram("grpcload", from: "scripts/install-grpc"),
+      arguments: [
+        "-address", "\(point.address)", "-ca", "\(keys)/root.pem", "-certificate", "\(keys)/credential.pem", "-key",
+        "\(keys)/key.pem", "-name", DomainPath(domain: profile.root.domain, path: process).dnsName, "-path", filePath,
+      ], log: "\(self.logPathPrefix).log")
   }
 }

@@ -26,11 +26,8 @@ struct DirectAndRelayedBench: Sendable {
   static let quick = Scale(
     loadMilliseconds: 40, transferByteCount: 16 << 20, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
 
-  /// The suffix of figures that were measured while other programs computed on all cores.
-  private static let busyMachineSuffix = ".busy"
-
   private static let comparisonsWithMessagingSystems: [SystemComparison] = [
-    ("", ""), (Self.busyMachineSuffix, " on a busy machine"),
+    ("", ""), (BusyMachine.figureSuffix, " on a busy machine"),
   ].flatMap {
     suffix, words in
     let loads: [(String, String, [ReferenceMessagingSystems.Name])] = [
@@ -119,11 +116,11 @@ struct DirectAndRelayedBench: Sendable {
       }
       try await record.attempt("round \(round), busy machine") { record in
         try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: log) {
-          try await self.measureWithReferenceSystems(&peers, Self.busyMachineSuffix, log: log, &record) { record in
+          try await self.measureWithReferenceSystems(&peers, BusyMachine.figureSuffix, log: log, &record) { record in
             try await withClient(direct) { client in
               try await MessageLoads(client: client, scope: Self.delegatedDirectory, scale: self.scale, pids: pids)
                 .measure(
-                  "direct\(Self.busyMachineSuffix)", &record.figures)
+                  "direct\(BusyMachine.figureSuffix)", &record.figures)
             }
           }
         }

@@ -58,7 +58,7 @@ struct MessageLoads: Sendable {
   private static func receivedCount(_ session: MessageSession, _ scope: String) async throws -> Int {
     let answer = try await session.call(MessageEchoCommand.countService, scope: scope, self.payload)
     guard let count = Int(String(decoding: answer.bytes, as: UTF8.self)) else {
-      throw BenchFailure("the number of messages is none")
+      throw BenchFailure("the answer is not a number of messages")
     }
     return count
   }
