@@ -190,6 +190,36 @@ struct BackupFileTests {
     #expect(files.contents(atPath: self.path + ".partial") == Data([2]))
   }
 
+  @Test("A partial file that cannot be opened is kept, but a symbolic link is replaced")
+  func unopenablePartialFile() throws {
+    let files = FileManager.default
+    let partial = self.path + ".partial"
+    try files.createDirectory(atPath: partial, withIntermediateDirectories: false)
+    let error = #expect(throws: BlocktreeError.self) { _ = try BackupFileWriter(self.path) }
+    let expectedCode = "\(EISDIR)"
+    #expect(error?.metadata["errno"] == expectedCode)
+    try files.removeItem(atPath: partial)
+
+    try files.createSymbolicLink(atPath: partial, withDestinationPath: "missing")
+    let writer = try BackupFileWriter(self.path)
+    // Root can open a read-only file, and is refused because of the lock instead.
+    try files.setAttributes([.posixPermissions: 0o400], ofItemAtPath: partial)
+    #expect(throws: BlocktreeError.self) { _ = try BackupFileWriter(self.path) }
+    for message in Self.messages(Item.all) { try writer.write(message) }
+    _ = try writer.finish()
+    #expect(try files.contentsOfDirectory(atPath: self.directory) == ["backup"])
+  }
+
+  @Test("The new part of a backup is never larger than the backup")
+  func newByteCount() async throws {
+    try self.write(Self.messages(Item.all))
+    let summary = try await ClusterClient.verifyBackup(self.path)
+    let first = BackupStore.AddedBackup(id: "1", summary: summary, writtenByteCount: summary.itemByteCount + 100)
+    #expect(first.newByteCount == summary.itemByteCount)
+    let second = BackupStore.AddedBackup(id: "2", summary: summary, writtenByteCount: 1)
+    #expect(second.newByteCount == 1)
+  }
+
   @Test("A file can be written to a folder whose name is not valid UTF-8")
   func rawName() throws {
     let folder = "\(self.directory)/\(LocalNameEncoding.stored([0x63, 0xE9]))"

@@ -24,8 +24,15 @@ package struct BackupStore: Sendable {
   package struct AddedBackup: Sendable {
     package let id: String
     package let summary: BackupSummary
-    /// Size of the pieces that the store did not have before this backup.
+    /// Size of the pieces that the store did not have before this backup, at most the size of the backup's items.
     package let newByteCount: UInt64
+
+    /// - Parameter writtenByteCount: includes the lengths of items and the lists of pieces, unlike the summary.
+    package init(id: String, summary: BackupSummary, writtenByteCount: UInt64) {
+      self.id = id
+      self.summary = summary
+      self.newByteCount = min(writtenByteCount, summary.itemByteCount)
+    }
   }
 
   /// The file that marks a location as a backup store. Its first line names the format.
@@ -145,7 +152,7 @@ package struct BackupStore: Sendable {
     let id = try await self.unusedID(backup.summary)
     try await self.location.write(try backup.encodedDescription(), to: id + Self.suffix)
     try await self.location.makeWritesDurable()
-    return AddedBackup(id: id, summary: backup.summary, newByteCount: sink.newByteCount)
+    return AddedBackup(id: id, summary: backup.summary, writtenByteCount: sink.newByteCount)
   }
 
   /// Refuses a location that the cluster itself stores: the backups would be lost together with it, and each backup

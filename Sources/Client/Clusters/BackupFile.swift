@@ -130,8 +130,14 @@ package final class BackupFileWriter {
 
   /// Removes the rest of an earlier attempt. A running backup has locked its file.
   private static func removeAbandonedFile(_ partial: String) throws {
-    guard let former = try? LocalFile.open(partial, O_WRONLY | O_NOFOLLOW | O_NONBLOCK) else {
-      // The file does not exist, or is none of a backup.
+    let former: Int32
+    do {
+      former = try LocalFile.open(partial, O_WRONLY | O_NOFOLLOW | O_NONBLOCK)
+    } catch let error as BlocktreeError {
+      let code: Int32? = error.metadata["errno"].flatMap { Int32($0) }
+      if code == ENOENT { return }
+      // Symbolic links, pipes and sockets are not backups. After other errors, a backup may be writing the file.
+      guard code == ELOOP || code == ENXIO else { throw error }
       _ = LocalFile.withPath(partial) { unlink($0) }
       return
     }
