@@ -313,6 +313,23 @@ struct WatchTests {
     }
   }
 
+  @Test("Only the last part of a large report has the new position, even if there was no position before")
+  func splitReport() async throws {
+    let event = WatchEvent(.created, path("/a"), FileID.rootDirectory, .directory)
+    let events = [WatchEvent](repeating: event, count: WatchLimits.eventsPerReportMax + 1)
+    let report = WatchReport(events: events, position: [2])
+    let continued: [[UInt8]] = report.splitAtEventLimit(previousPosition: [1]).map(\.position)
+    #expect(continued == [[1], [2]])
+    let unknown = WatchPosition.unknown.bytes
+    let first: [[UInt8]] = report.splitAtEventLimit(previousPosition: []).map(\.position)
+    #expect(first == [unknown, [2]])
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      try await RunningWatch.with(filesystem, .init(path("/"), after: unknown)) { watch in
+        try await watch.expect("lost /")
+      }
+    }
+  }
+
   @Test("Malformed positions are refused")
   func positions() async throws {
     let position = WatchPosition(generation: 1, incarnation: 2, logIndex: 3, time: 4)

@@ -103,15 +103,16 @@ extension Filesystem {
 
 extension WatchReport {
   /// Splits a report with many events. Only the last part has the new position. So a caller that continues after an
-  /// earlier part gets all events again, and misses none.
-  fileprivate func splitAtEventLimit(previousPosition former: [UInt8]) -> [WatchReport] {
+  /// earlier part gets all events again, and misses none. Without a previous position, it gets `changesLost`.
+  func splitAtEventLimit(previousPosition former: [UInt8]) -> [WatchReport] {
     let count = WatchLimits.eventsPerReportMax
     guard self.events.count > count else { return [self] }
+    let earlier = former.isEmpty ? WatchPosition.unknown.bytes : former
     return stride(from: 0, to: self.events.count, by: count).map { start in
       let end = min(start + count, self.events.count)
       return WatchReport(
         events: Array(self.events[start..<end]),
-        position: end == self.events.count || former.isEmpty ? self.position : former)
+        position: end == self.events.count ? self.position : earlier)
     }
   }
 }

@@ -7,6 +7,9 @@ struct WatchPosition: Hashable, Sendable {
   private static let format: UInt8 = 1
   private static let byteCount = 33
 
+  /// A position in no log. A watch that continues after it reports `changesLost`.
+  static let unknown = WatchPosition(generation: .root, incarnation: .max, logIndex: 0, time: 0)
+
   /// The cluster whose log has the index.
   let generation: UInt64
   /// The cluster's incarnation. A recovery begins a new one, in which a log index can mean another entry.
