@@ -96,6 +96,24 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("Directories and owners that use more than their limit on space get a remark")
+  func spaceLimits() {
+    let diagnosis = Self.diagnosis(Self.members()) { facts in
+      facts.spaceLimits = [
+        SpaceLimit(.directory("/home"), byteCountMax: 1 << 20, usedByteCount: 2 << 20),
+        SpaceLimit(.directory("/full"), byteCountMax: 1 << 20, usedByteCount: 1 << 20),
+        SpaceLimit(.directory("/new"), byteCountMax: 1 << 20, usedByteCount: 2 << 20, isCounting: true),
+        SpaceLimit(.owner("/ann"), byteCountMax: 1 << 20, usedByteCount: 3 << 20),
+      ]
+    }
+    self.expect(
+      diagnosis,
+      [
+        (.info, "the files of /ann use 3.0MB, more than the limit of 1.0MB"),
+        (.info, "/home uses 2.0MB, more than the limit of 1.0MB"),
+      ])
+  }
+
   @Test("A healthy domain gets one line with its size")
   func well() {
     let site = (1...3).map { Self.process(Self.status($0, in: "/site")) }

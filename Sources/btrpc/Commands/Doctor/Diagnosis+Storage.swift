@@ -179,6 +179,23 @@ extension Diagnosis {
     }
   }
 
+  // MARK: Limits on space
+
+  /// Directories and owners that use more than their limit. These are remarks, because an owner has set the limit.
+  static func exceededSpaceLimits(_ facts: DomainFacts) -> [Finding] {
+    let exceeded = facts.spaceLimits.filter { !$0.isCounting && $0.usedByteCount > $0.byteCountMax }
+    let limits: [SpaceLimitJSON] = exceeded.map { SpaceLimitJSON($0) }
+    return limits.sorted { $0.path < $1.path }.map { limit -> Finding in
+      let subject = limit.isOwner ? "the files of \(limit.path) use" : "\(limit.path) uses"
+      let (used, allowed) = (Format.size(limit.usedBytes), Format.size(limit.limitBytes))
+      // The command for an owner's limit also needs the cluster, which the limit does not name.
+      let command = limit.isOwner ? "btrpc help quota set" : "btrpc quota set \(ShellWord.quoted(limit.path)) SIZE"
+      return Finding(
+        .info, [limit.path], "\(subject) \(used)B, more than the limit of \(allowed)B",
+        "remove files, or raise the limit", command)
+    }
+  }
+
   // MARK: Tasks
 
   /// How long a new task may remain without progress, in seconds.

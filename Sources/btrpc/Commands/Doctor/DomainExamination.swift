@@ -54,7 +54,10 @@ struct DomainExamination: Sendable {
       facts.processes = await self.examine(facts.processes.map(QueryTarget.init)).sorted { $0.name < $1.name }
     }
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
+    let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
+    async let spaceLimits = self.visibleSpaceLimits(in: directoriesWithLeader)
     facts.tasks = await self.visibleTasks(in: facts.clusters.map(\.directory))
+    facts.spaceLimits = await spaceLimits
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
     } else if facts.tasks == nil, !facts.clusters.isEmpty {
@@ -208,6 +211,20 @@ struct DomainExamination: Sendable {
       !$0.isProgram
     }.map {
       QueryTarget(path: $0.path, addresses: $0.addresses, services: $0.services)
+    }
+  }
+
+  // MARK: Limits on space
+
+  /// The limits of the clusters that serve the directories. Skips clusters that refuse the caller or do not answer.
+  private func visibleSpaceLimits(in directories: [String]) async -> [SpaceLimit] {
+    await withTaskGroup(of: [SpaceLimit]?.self) { tasks in
+      for directory in directories {
+        tasks.addTask { try? await self.client.cluster(serving: directory).spaceLimits() }
+      }
+      var limits: [SpaceLimit] = []
+      for await found in tasks { limits += found ?? [] }
+      return limits
     }
   }
 
