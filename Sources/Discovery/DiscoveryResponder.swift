@@ -172,7 +172,7 @@ package struct DiscoveryResponder: Sendable {
     case .answer(.redirect), .parent: return nil
     }
     guard try await !self.mayQuery(path, caller) else { return nil }
-    // For missing files below a delegated directory, callers are redirected to its processes.
+    // Answer as for a missing file: below a delegated directory, redirect the caller to its processes.
     let query = FindQuery(kind: .contained, service: nil, scope: path.parent ?? path)
     guard case .redirect(let redirect) = try await self.cluster.answer(to: query) else { throw .permissionDenied }
     return .redirect(redirect)

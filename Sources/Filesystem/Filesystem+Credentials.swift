@@ -140,7 +140,7 @@ extension Filesystem {
       var record: InodeRecord?
       if let old, !mustBeNew, old.claims.agreementKey != file.claims.agreementKey {
         let isOwn = verified.credential.kind == .user && request.caller == .principal(path)
-        try await self.changeCredentialRevokingReadcaps(
+        try await self.removeOrReplaceCredentialAndRekey(
           path, old, in: parent, isReplaced: true, by: isOwn ? file.claims.agreementKey : nil
         ) { () throws(FilesystemError) in
           record = try await self.commitDirectoryChange(parent, change)

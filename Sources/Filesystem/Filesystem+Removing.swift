@@ -89,7 +89,7 @@ extension Filesystem {
           let record = try await self.commitExclusiveDirectoryChange(parent, together: [found.state], removal)
           if let record { return try await self.trashItem(record.fileID, from: parent) }
         case .credential:
-          try await self.changeCredentialRevokingReadcaps(place.path, in: parent) { () throws(FilesystemError) in
+          try await self.removeCredentialAndRekey(place.path, in: parent) { () throws(FilesystemError) in
             _ = try await self.commitDirectoryChange(parent, removal)
           }
         default: _ = try await self.commitDirectoryChange(parent, removal)

@@ -13,11 +13,11 @@ extension Replica {
     if self.log.membership.index > self.log.compactedThrough.index,
       !self.log.hasMembershipEntry(at: self.log.membership.index)
     {
-      return "The membership in force does not stand in the log."
+      return "The current membership is not in the log."
     }
     if self.readsInRoundCount > self.reads.count { return "More reads wait for a round than there are." }
     if self.role == .leader {
-      if self.leader != self.id { return "A leader follows somebody else." }
+      if self.leader != self.id { return "A leader follows another member." }
       if self.uncommittedBytes < 0 { return "The count of uncommitted bytes is off." }
       if self.termStartIndex <= self.log.lastIndex, self.log.term(at: self.log.lastIndex) != self.term {
         return "A leader's log ends with an entry of another term."
@@ -26,7 +26,7 @@ extension Replica {
         return "Member \(peer.member.rawValue) is ahead of its leader."
       }
     } else if !self.peers.isEmpty || self.transfer != nil || !self.reads.isEmpty {
-      return "Something of a leadership is left over."
+      return "A member that does not lead has a leader's state."
     }
     return nil
   }

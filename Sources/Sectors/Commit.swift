@@ -132,7 +132,7 @@ package enum SectorLimits {
   /// The most bytes of records in one read of more than one record.
   package static let readRecordsByteCountMax = 4 << 20
   /// The most runs of consecutive sectors in one read.
-  package static let readRunsMax = 64
+  package static let sectorRunsPerReadMax = 64
   /// The most sectors in one read.
   package static let readSectorsMax = 65_536
   /// Bytes in one message of a streamed read.

@@ -220,8 +220,8 @@ struct SectorReader: Sendable {
   /// Divides the runs into pieces, one for each message.
   private func planPieces(of request: Blocktree_V1_ReadSectorsRequest) throws(SectorError) -> [ResponseBlockRange] {
     guard !request.runs.isEmpty else { throw .invalid(field: "runs") }
-    guard request.runs.count <= SectorLimits.readRunsMax else {
-      throw .tooLarge("runs", limit: SectorLimits.readRunsMax, found: request.runs.count)
+    guard request.runs.count <= SectorLimits.sectorRunsPerReadMax else {
+      throw .tooLarge("runs", limit: SectorLimits.sectorRunsPerReadMax, found: request.runs.count)
     }
     let total = Self.blockCount(of: request)
     guard total <= SectorLimits.readSectorsMax else {

@@ -52,7 +52,7 @@ package struct NetworkAddress: Hashable, Sendable, CustomStringConvertible {
     let host = parts.dropLast().joined(separator: ":")
     // A single colon left at the end shows that the last part belongs to the address and is not a port.
     let isPort = UInt16(last) != nil && (!host.hasSuffix(":") || host.hasSuffix("::"))
-    return "an IPv6 address stands in brackets, as in \(isPort ? "[\(host)]:\(last)" : "[\(text)]:7777")"
+    return "an IPv6 address needs brackets, as in \(isPort ? "[\(host)]:\(last)" : "[\(text)]:7777")"
   }
 
   private static func isAllowed(_ byte: UInt8) -> Bool {

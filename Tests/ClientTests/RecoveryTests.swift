@@ -33,17 +33,17 @@ struct KnownIncarnationsTests {
   @Test("A newer incarnation replaces the known one, and answers of earlier ones are refused")
   func judge() throws {
     let known = self.known()
-    #expect(known.checkHeader(nil) == .current)
+    #expect(known.checkAndRecordHeader(nil) == .current)
     let third = try self.text(3)
-    #expect(known.checkHeader(third) == .newer)
-    #expect(known.checkHeader(third) == .current)
+    #expect(known.checkAndRecordHeader(third) == .newer)
+    #expect(known.checkAndRecordHeader(third) == .current)
     // The same warrant, signed again.
-    #expect(try known.checkHeader(self.text(3)) == .current)
-    #expect(try known.checkHeader(self.text(2)) == .stale(present: 3))
-    #expect(known.checkHeader(nil) == .stale(present: 3))
+    #expect(try known.checkAndRecordHeader(self.text(3)) == .current)
+    #expect(try known.checkAndRecordHeader(self.text(2)) == .stale(present: 3))
+    #expect(known.checkAndRecordHeader(nil) == .stale(present: 3))
     // Of two warrants for the same incarnation, the later one counts.
-    #expect(try known.checkHeader(self.text(3, time: 2)) == .newer)
-    #expect(known.checkHeader(third) == .stale(present: 3))
+    #expect(try known.checkAndRecordHeader(self.text(3, time: 2)) == .newer)
+    #expect(known.checkAndRecordHeader(third) == .stale(present: 3))
     #expect(known.incarnation(of: 1) == 3 && known.incarnation(of: 2) == 1)
   }
 
@@ -51,19 +51,21 @@ struct KnownIncarnationsTests {
   func directories() throws {
     let known = self.known()
     let (site, other) = (try TreePath(parsing: "/site-b"), try TreePath(parsing: "/site-c"))
-    #expect(try known.checkHeader(self.text(3)) == .newer)
-    #expect(known.checkHeader(nil, from: site) == .current)
-    #expect(try known.checkHeader(self.text(2, generation: 5), from: site) == .newer)
-    #expect(try known.checkHeader(self.text(2, generation: 5), from: site) == .current)
+    #expect(try known.checkAndRecordHeader(self.text(3)) == .newer)
+    #expect(known.checkAndRecordHeader(nil, from: site) == .current)
+    #expect(try known.checkAndRecordHeader(self.text(2, generation: 5), from: site) == .newer)
+    #expect(try known.checkAndRecordHeader(self.text(2, generation: 5), from: site) == .current)
     // Both clusters were recovered.
-    #expect(known.checkHeader(nil, from: site) == .stale(present: 2) && known.checkHeader(nil) == .stale(present: 3))
-    #expect(known.checkHeader(nil, from: other) == .current)
+    #expect(
+      known.checkAndRecordHeader(nil, from: site) == .stale(present: 2)
+        && known.checkAndRecordHeader(nil) == .stale(present: 3))
+    #expect(known.checkAndRecordHeader(nil, from: other) == .current)
     // Warrants of the root cluster are not valid for others, nor the reverse.
-    #expect(try known.checkHeader(self.text(3), from: site) == .stale(present: 2))
-    #expect(try known.checkHeader(self.text(9, generation: 5)) == .stale(present: 3))
+    #expect(try known.checkAndRecordHeader(self.text(3), from: site) == .stale(present: 2))
+    #expect(try known.checkAndRecordHeader(self.text(9, generation: 5)) == .stale(present: 3))
     // A directory that was created again has another generation.
-    #expect(try known.checkHeader(self.text(2, generation: 8), from: site) == .newer)
-    #expect(try known.checkHeader(self.text(3, generation: 5), from: site) == .stale(present: 2))
+    #expect(try known.checkAndRecordHeader(self.text(2, generation: 8), from: site) == .newer)
+    #expect(try known.checkAndRecordHeader(self.text(3, generation: 5), from: site) == .stale(present: 2))
     #expect(known.incarnation(of: 1) == 3 && known.incarnation(of: 5) == 2 && known.incarnation(of: 8) == 2)
   }
 
@@ -71,18 +73,18 @@ struct KnownIncarnationsTests {
   func withoutWarrant() throws {
     let known = self.known()
     let site = try TreePath(parsing: "/site")
-    #expect(try known.checkHeader(self.text(2, generation: 5), from: site) == .newer)
+    #expect(try known.checkAndRecordHeader(self.text(2, generation: 5), from: site) == .newer)
     for generation: UInt64 in [0, 8] {
-      #expect(known.checkHeader(nil, storedGeneration: generation, from: site) == .current, "\(generation)")
+      #expect(known.checkAndRecordHeader(nil, storedGeneration: generation, from: site) == .current, "\(generation)")
     }
     // Former members, also of releases that do not name their generation.
     for generation: UInt64? in [5, 4, nil] {
-      let status = known.checkHeader(nil, storedGeneration: generation, from: site)
+      let status = known.checkAndRecordHeader(nil, storedGeneration: generation, from: site)
       #expect(status == .stale(present: 2), "\(String(describing: generation))")
     }
     // The new cluster was recovered, too.
-    #expect(try known.checkHeader(self.text(2, generation: 8), from: site) == .newer)
-    #expect(known.checkHeader(nil, storedGeneration: 8, from: site) == .stale(present: 2))
+    #expect(try known.checkAndRecordHeader(self.text(2, generation: 8), from: site) == .newer)
+    #expect(known.checkAndRecordHeader(nil, storedGeneration: 8, from: site) == .stale(present: 2))
   }
 
   @Test("A claim needs a warrant signed by the root principal")
@@ -91,26 +93,26 @@ struct KnownIncarnationsTests {
     let stranger = try TestDomain()
     let long = String(repeating: "A", count: IncarnationHeader.characterCountMax + 4)
     for text in ["", "1/2", "AAAA", long, try self.text(9, by: stranger)] {
-      #expect(known.checkHeader(text) == .stale(present: 1), "\(text.prefix(40))")
+      #expect(known.checkAndRecordHeader(text) == .stale(present: 1), "\(text.prefix(40))")
     }
-    #expect(known.checkHeader(nil) == .current && known.incarnation(of: 1) == 1)
+    #expect(known.checkAndRecordHeader(nil) == .current && known.incarnation(of: 1) == 1)
   }
 
   @Test("Incarnations are stored in the profile, and never decrease")
   func file() async throws {
     try await withDirectory { directory in
       let (one, other) = (self.known(of: directory), self.known(of: directory))
-      _ = one.checkHeader(try self.text(5))
+      _ = one.checkAndRecordHeader(try self.text(5))
       await one.save()
       // This client knows older incarnations, and has not read the file.
-      _ = other.checkHeader(try self.text(4))
-      _ = other.checkHeader(try self.text(2, generation: 7), from: try TreePath(parsing: "/site"))
+      _ = other.checkAndRecordHeader(try self.text(4))
+      _ = other.checkAndRecordHeader(try self.text(2, generation: 7), from: try TreePath(parsing: "/site"))
       await other.save()
       let next = self.known(of: directory)
       #expect(next.incarnation(of: 1) == 5 && next.incarnation(of: 7) == 2 && next.incarnation(of: 2) == 1)
-      #expect(try next.checkHeader(self.text(4)) == .stale(present: 5))
-      #expect(try next.checkHeader(nil, from: TreePath(parsing: "/site")) == .stale(present: 2))
-      #expect(try next.checkHeader(nil, from: TreePath(parsing: "/other")) == .current)
+      #expect(try next.checkAndRecordHeader(self.text(4)) == .stale(present: 5))
+      #expect(try next.checkAndRecordHeader(nil, from: TreePath(parsing: "/site")) == .stale(present: 2))
+      #expect(try next.checkAndRecordHeader(nil, from: TreePath(parsing: "/other")) == .current)
     }
   }
 
@@ -119,12 +121,12 @@ struct KnownIncarnationsTests {
     try await withDirectory { directory in
       let named = KnownIncarnations(of: directory, root: self.domain.root, savesReportedRecoveries: false)
       let text = try self.text(2)
-      #expect(named.checkHeader(text) == .newer)
+      #expect(named.checkAndRecordHeader(text) == .newer)
       await named.saveReportedRecoveries()
-      #expect(self.known(of: directory).checkHeader(nil) == .current)
+      #expect(self.known(of: directory).checkAndRecordHeader(nil) == .current)
       // After this client has performed a recovery.
       await named.save()
-      #expect(self.known(of: directory).checkHeader(nil) == .stale(present: 2))
+      #expect(self.known(of: directory).checkAndRecordHeader(nil) == .stale(present: 2))
     }
   }
 
@@ -134,7 +136,7 @@ struct KnownIncarnationsTests {
       let known = self.known(of: directory)
       for (name, generation) in [("/caf\u{e9}", 5), ("/cafe\u{301}", 7)] as [(String, UInt64)] {
         let place = try TreePath(parsing: name)
-        #expect(try known.checkHeader(self.text(2, generation: generation), from: place) == .newer)
+        #expect(try known.checkAndRecordHeader(self.text(2, generation: generation), from: place) == .newer)
       }
       await known.save()
       let read = self.known(of: directory)
@@ -149,7 +151,7 @@ struct KnownIncarnationsTests {
       try text.write(toFile: directory + "/lives.json", atomically: true, encoding: .utf8)
       chmod(directory + "/lives.json", 0o600)
       chmod(directory, 0o700)
-      #expect(self.known(of: directory).checkHeader(nil) == .stale(present: 4))
+      #expect(self.known(of: directory).checkAndRecordHeader(nil) == .stale(present: 4))
     }
   }
 

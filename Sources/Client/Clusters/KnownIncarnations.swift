@@ -70,7 +70,7 @@ package final class KnownIncarnations: Sendable {
   ///   - storedGeneration: the generation that an answer without incarnation header names; 0 from a gateway.
   ///   - directory: the directory that contains the process's credential. All its members serve the same generation,
   ///     so the warrant of one member also applies to the others' answers without header.
-  package func checkHeader(
+  package func checkAndRecordHeader(
     _ text: String?, storedGeneration: UInt64? = nil, from directory: TreePath = .root
   ) -> IncarnationStatus {
     self.state.withLock { state in
@@ -178,7 +178,7 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
       guard StatusDetails(error).reason != nil else { return response }
       metadata = error.metadata
     }
-    let status = self.incarnations.checkHeader(
+    let status = self.incarnations.checkAndRecordHeader(
       IncarnationHeader.text(in: metadata), storedGeneration: IncarnationHeader.generation(in: metadata),
       from: self.directory)
     switch status {

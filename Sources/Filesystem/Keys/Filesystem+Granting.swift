@@ -183,10 +183,10 @@ extension Filesystem {
 
   /// Removes a credential file, and replaces all keys that its principal had readcaps for: the key of its directory
   /// immediately, the others in the background.
-  func changeCredentialRevokingReadcaps(
+  func removeCredentialAndRekey(
     _ principal: TreePath, in directory: InodeState, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
-    try await self.changeCredentialRevokingReadcaps(
+    try await self.removeOrReplaceCredentialAndRekey(
       principal, try await self.credentialFile(at: principal), in: directory, isReplaced: false, remove)
   }
 
@@ -196,7 +196,7 @@ extension Filesystem {
   /// - Parameters:
   ///   - file: the present credential file; nil if it cannot be read. All readcaps of the principal are removed then.
   ///   - successor: the principal's new key-agreement key, which gets new readcaps; nil for none.
-  func changeCredentialRevokingReadcaps(
+  func removeOrReplaceCredentialAndRekey(
     _ principal: TreePath, _ file: CredentialFile?, in directory: InodeState, isReplaced: Bool,
     by successor: AgreementPublicKey? = nil, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {

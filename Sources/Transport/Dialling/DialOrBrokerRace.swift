@@ -72,7 +72,7 @@ struct DialOrBrokerRace {
     guard !isFull, let brokered = failures.brokered, !(brokered is CancellationError) else { return .failure(dialled) }
     let reason = if case .unreachable(_, let reason) = dialled { reason } else { "\(dialled)" }
     return .failure(
-      .unreachable(self.address, "\(reason); with the help of others: \(StatusDetails(describing: brokered).message)"))
+      .unreachable(self.address, "\(reason); through other processes: \(StatusDetails(describing: brokered).message)"))
   }
 
   /// Keeps the first connection, and closes the second.

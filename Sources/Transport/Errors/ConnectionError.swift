@@ -34,7 +34,7 @@ extension ConnectionError: CustomStringConvertible {
     case .unreachable(let address, let reason): "cannot reach \(address): \(reason)"
     case .handshakeFailed(let reason): "the TLS handshake failed: \(reason)"
     case .handshakeTimedOut: "the TLS handshake took too long"
-    case .untrustedPeer(let error): "the peer's certificate is not to be trusted: \(error.sentence)"
+    case .untrustedPeer(let error): "the peer's certificate cannot be trusted: \(error.sentence)"
     case .unexpectedPeer(let expected, let found):
       "expected \(expected.map { "\($0)" } ?? "a process"), but \(found) answered"
     case .peerNotAdmitted(let path): "\(path) is not admitted"
@@ -42,7 +42,7 @@ extension ConnectionError: CustomStringConvertible {
     case .tooManyConnections: "too many connections"
     case .closed: "the connection is closed"
     case .noIdentity: "this process has no certificate"
-    case .unusableIdentity(let reason): "the own key or certificate cannot be used: \(reason)"
+    case .unusableIdentity(let reason): "this side's key or certificate cannot be used: \(reason)"
     }
   }
 }

@@ -63,7 +63,7 @@ package enum ReadableErrorText {
     case .uncleanShutdown, .shutdownFailed, .writeDuringTLSShutdown, .readInInvalidTLSState: "the other side hung up"
     case .failedToLoadCertificate: "the certificate cannot be read"
     case .failedToLoadPrivateKey: "the private key cannot be read"
-    default: "no secure connection came about"
+    default: "the TLS handshake failed"
     }
   }
 
@@ -81,8 +81,8 @@ package enum ReadableErrorText {
     }
     if reason.contains(self.alertMarker) {
       return reason.contains("CERTIFICATE") || reason.contains("UNKNOWN_CA")
-        ? "the other side does not accept the certificate\(name)" : "the other side gave up\(name)"
+        ? "the other side does not accept the certificate\(name)" : "the other side ended the handshake\(name)"
     }
-    return "no secure connection came about\(name)"
+    return "the TLS handshake failed\(name)"
   }
 }

@@ -63,7 +63,7 @@ final class HandshakeHandler<Output: Sendable>: ChannelInboundHandler {
     let end =
       switch self.phase {
       // The peer has shown its certificate, and has not rejected ours.
-      case .provisional: "it hung up at once, as one does that starts, stops, or waits to be made a member"
+      case .provisional: "it closed the connection at once; it may be starting, stopping, or waiting to become a member"
       case .handshaking, .open, .closed: "the peer hung up"
       }
     self.end(self.verification.refusal ?? .handshakeFailed(end))

@@ -39,7 +39,7 @@ enum MessageRefusal: Error, Hashable {
         ["limit": "\(limit)"])
     case .tooMuchUnreadData:
       GoogleRPCStatus(
-        .resourceExhausted, "More is being sent at once than the server keeps for its handlers.",
+        .resourceExhausted, "The server holds too much unread data. Send less at once.",
         reason: "TOO_MUCH_AT_ONCE", retryAfter: .seconds(1))
     case .truncated:
       GoogleRPCStatus(

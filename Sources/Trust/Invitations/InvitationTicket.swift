@@ -53,8 +53,8 @@ extension InvitationTicket.Fault: CustomStringConvertible {
       "this is too \(missing > 0 ? "short" : "long"): a code has \(InvitationCode.characterCount) characters"
     case .code(.character(let character)): "no code has the character '\(character)'"
     case .code(.mistyped): "a character of the code is mistyped: compare it with the one that is shown"
-    case .noAddress: "the address is missing that stands behind the code, after an @"
-    case .address(let text): "'\(text)' is no address; \(NetworkAddress.advice(on: text))"
+    case .noAddress: "the code must be followed by @ and an address"
+    case .address(let text): "'\(text)' is not an address; \(NetworkAddress.advice(on: text))"
     }
   }
 }

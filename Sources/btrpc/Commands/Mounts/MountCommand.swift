@@ -326,7 +326,9 @@ package struct MountCommand: AsyncParsableCommand {
   // MARK: The list
 
   struct Mounted: Encodable {
+    /// The local mount point.
     var folder: String
+    /// The mounted directory in the domain.
     var path: String
     var domain: String
     var isReadOnly: Bool
