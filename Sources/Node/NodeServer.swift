@@ -88,6 +88,11 @@ extension Node {
   private func callPolicy(_ components: ServerComponents, _ context: NodeContext) -> ServerCallHooks {
     var policy = ServerCallHooks()
     policy.observer = CallMetrics(context.metrics)
+    policy.methodsWithFewFields = [
+      Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,
+      Grpc_Reflection_V1_ServerReflection.Method.ServerReflectionInfo.descriptor,
+      Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
+    ]
     policy.makeRPCError = { [failures = FailureInterceptor(logger: self.logger)] in failures.report($0, $1) }
     if let discovery = components.clients?.discovery {
       let remotePrincipals = RemotePrincipalCheck(principals: discovery.principals, lookup: discovery.lookup)

@@ -90,8 +90,8 @@ package struct TransportLimits: Hashable, Sendable {
   /// milliseconds. A message with more fields ends its call with RESOURCE_EXHAUSTED before it is decoded.
   static let maxMessageFieldCount = 50_000
 
-  /// The maximum number of fields in a single request that is decoded on the event loop, which takes about a
-  /// millisecond. A request with more fields is handled on another thread.
+  /// The maximum number of fields in a message that is decoded on the event loop, which takes about a millisecond. A
+  /// single request or a session's message with more fields is decoded on another thread.
   static let maxEventLoopFieldCount = 2_000
 
   /// Bytes that a stream reads ahead of its handler. When the stream holds at least one complete message and this many

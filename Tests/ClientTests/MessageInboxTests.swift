@@ -18,6 +18,7 @@ struct MessageInboxTests {
     let isWritable = false
     let hasReceivedAll = false
     func popMessage() -> [UInt8]? { nil }
+    func isQuickToDecode(_ message: [UInt8]) -> Bool { true }
     func send(_ message: [UInt8]) {}
     func flush(ifAtLeast byteCount: Int) {}
   }

@@ -17,6 +17,7 @@ struct SendMemoryTests {
     let isWritable = true
     let hasReceivedAll = false
     func popMessage() -> [UInt8]? { nil }
+    func isQuickToDecode(_ message: [UInt8]) -> Bool { true }
     func send(_ message: [UInt8]) {}
     func flush(ifAtLeast byteCount: Int) {}
   }

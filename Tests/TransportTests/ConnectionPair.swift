@@ -52,14 +52,18 @@ final class ConnectionPair {
   private let caller: HTTP2Connection
 
   /// - Parameter hasClient: Whether a correct client exists; otherwise the test writes the bytes.
-  init(_ limits: TransportLimits = TransportLimits(), budget: Int = 64 << 20, hasClient: Bool = true) throws {
+  init(
+    _ limits: TransportLimits = TransportLimits(), budget: Int = 64 << 20, hasClient: Bool = true,
+    inflateInBackground: HTTP2Connection.BackgroundInflater? = nil
+  ) throws {
     self.budget = ReceiveBudget(limit: budget)
     self.caller = try HTTP2Connection(isServer: false, limits: limits, at: .uptimeNanoseconds(0))
     let address = try SocketAddress(ipAddress: "127.0.0.1", port: 1)
     try self.client.connect(to: address).wait()
     try self.server.connect(to: address).wait()
     let handler = try HTTP2Connection(
-      isServer: true, limits: limits, budget: self.budget, at: .uptimeNanoseconds(0),
+      isServer: true, limits: limits, budget: self.budget, inflateInBackground: inflateInBackground,
+      at: .uptimeNanoseconds(0),
       serve: { [weak self] stream in
         guard let self else { return }
         let served = Served(stream, takesMessages: self.takesMessages)

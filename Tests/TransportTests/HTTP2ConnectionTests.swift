@@ -303,6 +303,68 @@ struct HTTP2ConnectionTests {
     #expect(keepalive.nextStep(at: time(136)) == .end)
   }
 
+  /// Decompression that the test runs when it chooses.
+  private final class Inflations {
+    final class Work {
+      let run: () -> Void
+      init(_ run: @escaping () -> Void) { self.run = run }
+    }
+
+    /// Nil when the stream has dropped it.
+    weak var pending: Work?
+
+    /// Makes a server that has received these messages, and the end of the call.
+    func makePair(receiving messages: [UInt8]) throws -> ConnectionPair {
+      let pair = try ConnectionPair(hasClient: false) { inflate, handleResult in
+        let work = Work { handleResult(inflate()) }
+        self.pending = work
+        return work
+      }
+      let head = frame(1, flags: 4, stream: 1, fields([("grpc-encoding", "deflate")]))
+      try pair.server.writeInbound(ByteBuffer(bytes: preface + head + frame(0, flags: 1, stream: 1, messages)))
+      return pair
+    }
+  }
+
+  private static func compressedMessage(_ message: [UInt8]) -> [UInt8] {
+    MessageReaderTests.framed(MessageReaderTests.compressed(message), flags: 1)
+  }
+
+  @Test("Compressed messages are decompressed off the event loop, one at a time, and keep their order")
+  func backgroundInflation() throws {
+    let inflations = Inflations()
+    let pair = try inflations.makePair(
+      receiving: Self.compressedMessage([1]) + MessageReaderTests.framed([2]) + Self.compressedMessage([3]))
+    let served = try #require(pair.served.first)
+    for expected: [[UInt8]] in [[], [[1], [2]]] {
+      #expect(served.messages == expected && !served.stream.hasReceivedAll)
+      inflations.pending?.run()
+      pair.server.embeddedEventLoop.run()
+    }
+    #expect(served.messages == [[1], [2], [3]] && served.stream.hasReceivedAll)
+  }
+
+  @Test("A damaged compressed message ends its call")
+  func damagedInflation() throws {
+    let inflations = Inflations()
+    let pair = try inflations.makePair(receiving: MessageReaderTests.framed([1, 2, 3], flags: 1))
+    inflations.pending?.run()
+    pair.server.embeddedEventLoop.run()
+    let served = try #require(pair.served.first)
+    #expect(served.stream.refusal == .malformed && served.hasEnded && served.messages.isEmpty)
+  }
+
+  @Test("A cancelled call drops its decompression, and does not seem to be complete")
+  func cancelledInflation() throws {
+    let inflations = Inflations()
+    let pair = try inflations.makePair(receiving: Self.compressedMessage([1]))
+    #expect(inflations.pending != nil)
+    try pair.server.writeInbound(ByteBuffer(bytes: Self.frame(3, stream: 1, [0, 0, 0, 8])))
+    let served = try #require(pair.served.first)
+    #expect(inflations.pending == nil)
+    #expect(served.hasEnded && served.messages.isEmpty && !served.stream.hasReceivedAll)
+  }
+
   @Test("Random data does no harm, and a closed connection holds no memory", arguments: 0..<40 as Range<UInt64>)
   func fuzz(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)

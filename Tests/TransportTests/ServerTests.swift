@@ -50,6 +50,21 @@ struct ServerTests {
     }
   }
 
+  @Test("A method whose messages have few fields refuses a message that would block the event loop")
+  func fewFields() async throws {
+    var hooks = ServerCallHooks()
+    hooks.methodsWithFewFields = [TestMethod.echo]
+    try await withServer(self.security, countFields: { message, _, _ in message.count / 2 }, hooks: hooks) { server in
+      try await self.user().withConnection(to: server.address) { connection in
+        expectEqual(try await connection.call(TestMethod.echo, [UInt8](repeating: 0, count: 4_000)).count, 4_000)
+        let error = await #expect(throws: RPCError.self) {
+          try await connection.call(TestMethod.echo, [UInt8](repeating: 0, count: 4_002))
+        }
+        #expect(error?.code == .resourceExhausted)
+      }
+    }
+  }
+
   @Test("The server knows which calls only the leader may answer")
   func callsForLeader() async throws {
     try await withServer(self.security) { server in

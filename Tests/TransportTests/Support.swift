@@ -185,6 +185,7 @@ final class TestPipe: StreamPipe {
   let isWritable = true
   func add(_ message: [UInt8]) { self.messages.append(message) }
   func popMessage() -> [UInt8]? { self.messages.popFirst() }
+  func isQuickToDecode(_ message: [UInt8]) -> Bool { message.count <= TransportLimits.maxEventLoopFieldCount }
   func send(_ message: [UInt8]) { self.sent.append(message) }
   func flush(ifAtLeast byteCount: Int) {}
 }
@@ -207,6 +208,7 @@ func withServer(
   serves: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in true },
   needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)? = nil,
   singleRequestMethods: [SingleRequestMethod] = [], countFields: HTTP2Connection.FieldCounter? = nil,
+  hooks: ServerCallHooks = ServerCallHooks(),
   _ body: @escaping (TestServer) async throws -> Void
 ) async throws {
   let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -215,7 +217,8 @@ func withServer(
   let service = BytesService()
   let transport = try NodeServerTransport(
     security: security, listeningOn: [ListenAddress(host: "127.0.0.1", port: 0)], group: group, limits: limits,
-    directMethods: [TestMethod.echoDirectly], countFields: countFields, serves: serves, needs: needs, logger: logger)
+    directMethods: [TestMethod.echoDirectly], policy: hooks, countFields: countFields, serves: serves,
+    needs: needs, logger: logger)
   transport.setSingleRequestMethods(singleRequestMethods)
   let server = GRPCServer(transport: transport, services: [service])
   let result: Result<Void, any Error>

@@ -94,8 +94,7 @@ final class CallDispatcher: Sendable {
       // The request must consist of exactly one message.
       let isWhole = stream.messages.isEmpty
       let isForLeader = stream.head.requiresLeader
-      let isQuickToDecode = stream.connection.hasAtMost(
-        fields: TransportLimits.maxEventLoopFieldCount, request ?? [], to: stream.head.path)
+      let isQuickToDecode = stream.isQuickToDecode(request ?? [])
       let answers = AnswerWriter(
         access: ThreadSafeStream(stream, on: eventLoop), metadata: self.callHooks.answerMetadata)
       self.run(call, on: executor) { cancellation in
@@ -130,6 +129,9 @@ final class CallDispatcher: Sendable {
     _ handler: @escaping Handler
   ) {
     let eventLoop = executor.eventLoop
+    if self.callHooks.methodsWithFewFields.contains(method.descriptor) {
+      stream.fieldCountMax = TransportLimits.maxEventLoopFieldCount
+    }
     let port = method.isDirect ? StreamPort(stream, on: eventLoop) : nil
     let call = ServedCall(stream, method.descriptor, port: port, observer: self.callHooks.observer, on: eventLoop)
     stream.owningCall = call

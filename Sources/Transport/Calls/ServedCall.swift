@@ -65,7 +65,8 @@ final class ServedCall: HTTP2Call {
       self.port?.closed()
     }
     self.port?.deliver()
-    if self.stream.hasReceivedAll, self.stream.canSend { self.serveCompleteRequest.take()?() }
+    guard self.serveCompleteRequest != nil, self.stream.hasReceivedAll, self.stream.canSend else { return }
+    if self.stream.prepareNextMessage() { self.serveCompleteRequest.take()?() }
   }
 
   /// - Parameter serve: called once, when the whole request has arrived.

@@ -19,6 +19,9 @@ package struct ServerCallHooks: Sendable {
   }
   /// Metadata that begins every answer, including errors.
   package var answerMetadata: Metadata = [:]
+  /// Methods that take a stream whose valid messages have few fields. They are decoded on the event loop, so a message
+  /// with more than ``TransportLimits/maxEventLoopFieldCount`` fields is refused.
+  package var methodsWithFewFields: Set<MethodDescriptor> = []
   package var observer: (any CallObserver)?
 
   package init() {}

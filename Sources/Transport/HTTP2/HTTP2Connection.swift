@@ -23,6 +23,13 @@ final class HTTP2Connection: ChannelInboundHandler {
   /// that of the message's method.
   typealias FieldCounter = @Sendable (_ message: [UInt8], _ path: String, _ limit: Int) -> Int
 
+  /// Runs `inflate` on another thread, and passes its result to `handleResult` on the event loop. Releasing the
+  /// returned object drops the work unless it has begun.
+  typealias BackgroundInflater = (
+    _ inflate: @escaping @Sendable () -> Result<[UInt8], MessageRefusal>,
+    _ handleResult: @escaping (Result<[UInt8], MessageRefusal>) -> Void
+  ) -> AnyObject
+
   /// The number of bytes that a connection writes before the other connections of the event loop get their turn.
   private static let byteCountPerTurn = 512 << 10
   /// The largest output buffer that a connection keeps for its next write.
@@ -39,6 +46,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   let isServer: Bool
   /// Counts the protobuf fields of a message, so that a message with too many is refused. Nil for no limit.
   private let countProtobufFields: FieldCounter?
+  /// Nil to decompress messages on the event loop.
+  let inflateInBackground: BackgroundInflater?
   /// Serves a stream that the client has begun. Sets its owner.
   private let serve: (HTTP2Stream) -> Void
   /// Called when the connection stops taking new calls.
@@ -66,13 +75,14 @@ final class HTTP2Connection: ChannelInboundHandler {
   ///   - ending: called once, when the connection takes no new calls.
   init(
     isServer: Bool, limits: TransportLimits, budget: ReceiveBudget? = nil, countFields: FieldCounter? = nil,
-    at now: NIODeadline,
+    inflateInBackground: BackgroundInflater? = nil, at now: NIODeadline,
     serve: @escaping (HTTP2Stream) -> Void = { _ in }, ending: @escaping () -> Void = {}
   ) throws(ConnectionError) {
     self.isServer = isServer
     self.limits = limits
     self.budget = budget
     self.countProtobufFields = countFields
+    self.inflateInBackground = inflateInBackground
     self.serve = serve
     self.onEnding = ending
     self.frameRateLimits = FrameRateLimits(limits)

@@ -29,6 +29,14 @@ extension HTTP2Call {
 ///
 /// Belongs to the event loop of the connection.
 final class HTTP2Stream {
+  private enum Inflation {
+    /// Keeps the work on the other thread alive.
+    case running(AnyObject)
+    case done([UInt8])
+    /// The stream closed before the message was decompressed.
+    case abandoned
+  }
+
   let connection: HTTP2Connection
   /// 0 before the request is sent.
   fileprivate(set) var id: Int32 = 0
@@ -43,7 +51,12 @@ final class HTTP2Stream {
   private(set) var messages = MessageQueue<ReceivedMessage>()
   private var reader: MessageReader
   private(set) var refusal: MessageRefusal?
-  private(set) var hasReceivedAll = false
+  /// Whether the peer has ended its messages.
+  private var hasReceivedEnd = false
+  /// The decompression of the first of ``messages``; nil before it begins.
+  private var inflation: Inflation?
+  /// A message with more fields is refused.
+  var fieldCountMax = TransportLimits.maxMessageFieldCount
   /// The status with which this side has ended a call that it made; nil if it has not.
   private(set) var localEndStatus: Status?
   /// The error code with which the stream has ended; nil while it is open.
@@ -86,26 +99,67 @@ final class HTTP2Stream {
   /// Whether this side may still send.
   var canSend: Bool { self.isOpen && !self.hasQueuedEnd && self.localEndStatus == nil }
 
-  /// Takes the next message, and lets the peer send more.
+  /// Whether the peer has ended its messages, and ``popMessage()`` returns all of them without waiting.
+  var hasReceivedAll: Bool { self.hasReceivedEnd && !self.isInflating }
+
+  private var isInflating: Bool {
+    switch self.inflation {
+    case .running, .abandoned: true
+    case .done, nil: false
+    }
+  }
+
+  /// Takes the next message, and lets the peer send more. Nil if there is none, or it is still being decompressed.
   func popMessage() -> [UInt8]? {
-    guard self.refusal == nil || !self.connection.isServer, let received = self.messages.popFirst() else { return nil }
+    guard self.refusal == nil || !self.connection.isServer, self.prepareNextMessage(),
+      let received = self.messages.popFirst()
+    else { return nil }
     let byteCount = min(MessageReader.prefixByteCount + received.bytes.count, self.chargedByteCount)
     self.chargedByteCount -= byteCount
     self.connection.budget?.release(byteCount)
     self.openWindow()
     var message = received.bytes
-    if received.isCompressed {
-      // Not earlier: the limits count the received bytes, so waiting messages must not take more memory than these.
+    if case .done(let inflated)? = self.inflation.take() {
+      message = inflated
+    } else if received.isCompressed {
       switch MessageInflater().inflate(message, byteCountMax: self.connection.limits.maxMessageByteCount) {
       case .success(let inflated): message = inflated
       case .failure(let refusal): return self.refuseTakenMessage(refusal)
       }
     }
-    let limit = TransportLimits.maxMessageFieldCount
-    guard self.connection.hasAtMost(fields: limit, message, to: self.head.path) else {
-      return self.refuseTakenMessage(.tooManyFields(limit: limit))
+    guard self.connection.hasAtMost(fields: self.fieldCountMax, message, to: self.head.path) else {
+      return self.refuseTakenMessage(.tooManyFields(limit: self.fieldCountMax))
     }
     return message
+  }
+
+  /// Begins to decompress the next message on another thread, if it needs that. Returns false while that lasts; the
+  /// stream changes when it has ended.
+  ///
+  /// Only the message that the owner asks for is decompressed: the limits count the received bytes, so waiting messages
+  /// must not take more memory than these.
+  func prepareNextMessage() -> Bool {
+    guard self.inflation == nil else { return !self.isInflating }
+    guard let inflate = self.connection.inflateInBackground, let next = self.messages.first, next.isCompressed else {
+      return true
+    }
+    guard self.isOpen else {
+      self.inflation = .abandoned
+      return false
+    }
+    let (bytes, limit) = (next.bytes, self.connection.limits.maxMessageByteCount)
+    self.inflation = .running(
+      inflate({ MessageInflater().inflate(bytes, byteCountMax: limit) }, { [weak self] in self?.inflationEnded($0) }))
+    return false
+  }
+
+  private func inflationEnded(_ result: Result<[UInt8], MessageRefusal>) {
+    guard case .running? = self.inflation else { return }
+    switch result {
+    case .success(let message): self.inflation = .done(message)
+    case .failure(let refusal): self.refuse(refusal)
+    }
+    self.connection.markChanged(self)
   }
 
   private func refuseTakenMessage(_ refusal: MessageRefusal) -> [UInt8]? {
@@ -234,7 +288,7 @@ final class HTTP2Stream {
   }
 
   func receivedEnd() {
-    self.hasReceivedAll = true
+    self.hasReceivedEnd = true
     if self.reader.isInsideMessage { self.refuse(.truncated) }
   }
 
@@ -243,6 +297,7 @@ final class HTTP2Stream {
     self.endCode = code
     self.hasQueuedEnd = true
     self.outgoing = OutgoingMessages()
+    if self.isInflating { self.inflation = .abandoned }
     self.releaseReceiveBudget()
   }
 
@@ -255,6 +310,7 @@ final class HTTP2Stream {
     self.refusal = refusal
     guard self.connection.isServer else { return }
     self.messages = MessageQueue()
+    self.inflation = nil
     self.reader = MessageReader(byteCountMax: 0)
     self.releaseReceiveBudget()
   }
@@ -281,7 +337,7 @@ final class HTTP2Stream {
   /// Lets the peer send more, unless complete messages wait for the owner and the stream holds many bytes. An
   /// incomplete message must continue: the owner cannot take it before it is complete.
   func openWindow() {
-    guard self.pendingWindowByteCount > 0, !self.hasReceivedAll, self.isOpen else { return }
+    guard self.pendingWindowByteCount > 0, !self.hasReceivedEnd, self.isOpen else { return }
     guard self.messages.isEmpty || self.chargedByteCount < self.connection.limits.readAheadByteCount else { return }
     self.connection.session.openWindow(self, self.pendingWindowByteCount)
     self.pendingWindowByteCount = 0

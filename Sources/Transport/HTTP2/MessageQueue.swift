@@ -13,6 +13,7 @@ struct MessageQueue<Message> {
   private var head = 0
 
   var isEmpty: Bool { self.head == self.messages.count }
+  var first: Message? { self.isEmpty ? nil : self.messages[self.head] }
 
   mutating func append(_ message: Message) { self.messages.append(message) }
 

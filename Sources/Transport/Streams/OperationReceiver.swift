@@ -47,7 +47,7 @@ extension OperationReceiver {
     self.startWaitingOperations()
   }
 
-  private func startWaitingOperations() {
+  func startWaitingOperations() {
     // Some operations make room for others as soon as they begin, so check again.
     while case let operations = self.inProgress.takeReadyOperations(), !operations.isEmpty {
       if self.inProgress.isStopped { self.decline(operations) } else { self.startPerforming(operations) }
@@ -85,6 +85,8 @@ package struct ReceivedOperations<Operation> {
   package private(set) var isInputOver = false
   /// Whether operations that have not begun are declined.
   package private(set) var isStopped = false
+  /// Whether a message is being decoded on another thread. Its operations count as waiting.
+  var isDecoding = false
   /// The error with which the stream ends.
   package private(set) var streamFailure: (any Error)?
 
@@ -93,11 +95,11 @@ package struct ReceivedOperations<Operation> {
     self.inFlightByteCountMax = limits.inFlightByteCountMax
   }
 
-  package var hasWaitingOperations: Bool { !self.waiting.isEmpty }
+  package var hasWaitingOperations: Bool { !self.waiting.isEmpty || self.isDecoding }
 
   /// Whether all operations have been answered, and no more will begin.
   package var isFinished: Bool {
-    (self.isInputOver || self.isStopped) && self.waiting.isEmpty && self.inFlight.count == 0
+    (self.isInputOver || self.isStopped) && !self.hasWaitingOperations && self.inFlight.count == 0
   }
 
   @inlinable

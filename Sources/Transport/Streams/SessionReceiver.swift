@@ -13,13 +13,16 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
   private let service: Service
   private let answers: Outbox<Answer>
   private let tasks: SessionTasks
-  private let decodeRequest: ([UInt8]) throws -> Service.Request
+  private let decodeRequest: @Sendable ([UInt8]) throws -> Service.Request
   private let encodeResponse: (Service.Response) throws -> [UInt8]
+  /// Nil unless a message is being decoded on another thread.
+  private var decoding: BackgroundDecoding?
 
   /// - Parameter answers: the caller must close it when the stream has ended.
   init(
     _ service: Service, _ limits: SessionLimits, _ answers: Outbox<Answer>, _ tasks: SessionTasks, _ port: StreamPort,
-    reading: @escaping ([UInt8]) throws -> Service.Request, writing: @escaping (Service.Response) throws -> [UInt8]
+    reading: @escaping @Sendable ([UInt8]) throws -> Service.Request,
+    writing: @escaping (Service.Response) throws -> [UInt8]
   ) {
     self.service = service
     self.inProgress = ReceivedOperations(limits)
@@ -34,9 +37,27 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
   func becameWritable() { self.answers.becameWritable() }
 
   func decodeOperations(_ message: [UInt8]) throws {
-    for operation in try self.service.operations(in: self.decodeRequest(message)) {
-      self.inProgress.add(operation, byteCount: self.service.heldByteCount(of: operation))
+    guard self.port.isQuickToDecode(message) else { return self.decodeInBackground(message) }
+    self.add(try self.service.operations(in: self.decodeRequest(message)))
+  }
+
+  /// The port delivers no further messages meanwhile, so the operations keep their order.
+  private func decodeInBackground(_ message: [UInt8]) {
+    let (service, decodeRequest) = (self.service, self.decodeRequest)
+    self.inProgress.isDecoding = true
+    self.decoding = BackgroundDecoding(on: self.port.eventLoop) {
+      Result<[Service.Operation], any Error> { try service.operations(in: decodeRequest(message)) }
+    } then: { [weak self] result in
+      guard let self else { return }
+      self.decoding = nil
+      self.inProgress.isDecoding = false
+      do { self.add(try result.get()) } catch { self.inProgress.end(error) }
+      self.startWaitingOperations()
     }
+  }
+
+  private func add(_ operations: [Service.Operation]) {
+    for operation in operations { self.inProgress.add(operation, byteCount: self.service.heldByteCount(of: operation)) }
   }
 
   func startPerforming(_ items: [ReceivedOperations<Service.Operation>.Item]) {

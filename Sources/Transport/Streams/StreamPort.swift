@@ -29,6 +29,8 @@ package protocol StreamPipe {
   /// Whether all messages have arrived. ``popMessage()`` may still return some of them.
   var hasReceivedAll: Bool { get }
   func popMessage() -> [UInt8]?
+  /// Whether a received message has so few fields that it may be decoded on the event loop.
+  func isQuickToDecode(_ message: [UInt8]) -> Bool
   func send(_ message: [UInt8])
   /// Sends the written bytes at once if there are this many, even if more may follow in this turn of the event loop.
   func flush(ifAtLeast byteCount: Int)
@@ -36,6 +38,10 @@ package protocol StreamPipe {
 
 extension HTTP2Stream: StreamPipe {
   var isWritable: Bool { self.hasSentHead && self.canSend && !self.isOutputFull }
+
+  func isQuickToDecode(_ message: [UInt8]) -> Bool {
+    self.connection.hasAtMost(fields: TransportLimits.maxEventLoopFieldCount, message, to: self.head.path)
+  }
 
   func flush(ifAtLeast byteCount: Int) { self.connection.flush(ifAtLeast: byteCount) }
 }
@@ -74,6 +80,8 @@ package final class StreamPort {
 
   /// Whether messages may be written. False before the call has begun, and while the other side does not keep up.
   @usableFromInline package var isWritable: Bool { !self.isClosed && self.pipe.isWritable }
+
+  func isQuickToDecode(_ message: [UInt8]) -> Bool { self.pipe.isQuickToDecode(message) }
 
   /// Writes a serialised message. Call it only while the port is writable. Ignored after the stream has ended.
   package func write(_ message: [UInt8]) { if !self.isClosed { self.pipe.send(message) } }
