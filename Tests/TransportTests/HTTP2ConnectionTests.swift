@@ -352,6 +352,7 @@ struct HTTP2ConnectionTests {
     pair.server.embeddedEventLoop.run()
     let served = try #require(pair.served.first)
     #expect(served.stream.refusal == .malformed && served.hasEnded && served.messages.isEmpty)
+    #expect(!served.stream.hasReceivedAll)
   }
 
   @Test("A cancelled call drops its decompression, and does not seem to be complete")

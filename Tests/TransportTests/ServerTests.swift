@@ -65,6 +65,38 @@ struct ServerTests {
     }
   }
 
+  private struct Observer: CallObserver {
+    let (began, wasCancelled, ended) = (Flag(), Flag(), Flag())
+
+    func callBegan() { self.began.set() }
+
+    func callEnded(_ method: MethodDescriptor, _ code: Status.Code, since start: ContinuousClock.Instant) {
+      if code == .cancelled { self.wasCancelled.set() }
+      self.ended.set()
+    }
+  }
+
+  @Test("A call that is cancelled before its request is complete ends on the server")
+  func cancelledRequest() async throws {
+    let method = SingleRequestMethod(TestMethod.onLoop) { (request: Google_Protobuf_Empty, _: ServerContext) in request
+    }
+    let observer = Observer()
+    var hooks = ServerCallHooks()
+    hooks.observer = observer
+    try await withServer(self.security, singleRequestMethods: [method], hooks: hooks) { server in
+      try await self.user().withConnection(to: server.address) { connection in
+        let call = Task {
+          try await connection.stream(TestMethod.onLoop) { _ in try await Task.sleep(for: .seconds(900)) }
+        }
+        await observer.began.wait()
+        call.cancel()
+        _ = await call.result
+        await observer.ended.wait()
+        #expect(observer.wasCancelled.isSet)
+      }
+    }
+  }
+
   @Test("The server knows which calls only the leader may answer")
   func callsForLeader() async throws {
     try await withServer(self.security) { server in

@@ -43,7 +43,7 @@ final class ServedCall: HTTP2Call {
     if self.isCancelled { cancellation.cancel() }
   }
 
-  /// Called when the handler has returned, with or without a status.
+  /// Called when the handler has returned, with or without a status, or will never run.
   func handlerEnded() {
     self.deadline?.cancel()
     self.deadline = nil
@@ -63,6 +63,8 @@ final class ServedCall: HTTP2Call {
     if self.stream.refusal != nil || !self.stream.isOpen {
       self.cancel()
       self.port?.closed()
+      // No handler will run. The closure refers to this call, and would keep it and its connection in memory.
+      if self.serveCompleteRequest.take() != nil { self.handlerEnded() }
     }
     self.port?.deliver()
     guard self.serveCompleteRequest != nil, self.stream.hasReceivedAll, self.stream.canSend else { return }
