@@ -100,9 +100,10 @@ final class HTTP2Stream {
   var canSend: Bool { self.isOpen && !self.hasQueuedEnd && self.localEndStatus == nil }
 
   /// Whether the peer has ended its messages, and ``popMessage()`` returns all of them without waiting.
-  var hasReceivedAll: Bool { self.hasReceivedEnd && !self.isInflating && !self.hasDroppedMessages }
-
-  private var hasDroppedMessages: Bool { self.refusal != nil && self.connection.isServer }
+  var hasReceivedAll: Bool {
+    // A server drops the messages of a call that it refuses.
+    self.hasReceivedEnd && !self.isInflating && (self.refusal == nil || !self.connection.isServer)
+  }
 
   private var isInflating: Bool {
     switch self.inflation {
@@ -113,9 +114,9 @@ final class HTTP2Stream {
 
   /// Takes the next message, and lets the peer send more. Nil if there is none, or it is still being decompressed.
   func popMessage() -> [UInt8]? {
-    guard !self.hasDroppedMessages, self.prepareNextMessage(), let received = self.messages.popFirst() else {
-      return nil
-    }
+    guard self.refusal == nil || !self.connection.isServer, self.prepareNextMessage(),
+      let received = self.messages.popFirst()
+    else { return nil }
     let byteCount = min(MessageReader.prefixByteCount + received.bytes.count, self.chargedByteCount)
     self.chargedByteCount -= byteCount
     self.connection.budget?.release(byteCount)
