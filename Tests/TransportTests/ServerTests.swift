@@ -66,7 +66,9 @@ struct ServerTests {
   }
 
   private struct Observer: CallObserver {
-    let (began, wasCancelled, ended) = (Flag(), Flag(), Flag())
+    let began = Flag()
+    let wasCancelled = Flag()
+    let ended = Flag()
 
     func callBegan() { self.began.set() }
 
