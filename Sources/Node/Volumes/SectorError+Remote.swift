@@ -21,7 +21,7 @@ extension SectorError {
 
   private static func matchingSectorError(_ error: BlocktreeError) -> SectorError? {
     let details = error.metadata
-    func file() -> FileID? { details["file"].flatMap { FileID(described: $0) } }
+    func file() -> FileID? { details["file"].flatMap { FileID(text: $0) } }
     func version(_ key: String) -> Version? { details[key].flatMap { UInt64($0) }.map { Version($0) } }
     func generation() -> Generation? { details["generation"].flatMap { UInt64($0) }.map { Generation($0) } }
     func path(_ key: String) -> TreePath? { details[key].flatMap { try? TreePath(parsing: $0) } }
@@ -51,7 +51,7 @@ extension SectorError {
     case "FENCED": return details["current"].flatMap { UInt64($0) }.map { .fenced(current: $0) }
     case "LOCKED": return path("owner").map { .locked(by: $0) }
     case "FILE_OPEN":
-      return .inUse((details["files"] ?? "").split(separator: ",").compactMap { FileID(described: String($0)) })
+      return .inUse((details["files"] ?? "").split(separator: ",").compactMap { FileID(text: String($0)) })
     case "LAST_PROCESS": return .lastProcess
     case "PROCESS_NEEDED": return path("process").map { .processNeeded($0) }
     case "DELEGATED": return path("directory").map { .delegated($0) }
@@ -82,16 +82,5 @@ extension SectorError {
       return .block(level: level, index: index)
     case let part: return .store(part ?? "")
     }
-  }
-}
-
-extension FileID {
-  /// Reads the result of ``description``; nil for anything else.
-  fileprivate init?(described text: String) {
-    let numbers = text.split(separator: ":", omittingEmptySubsequences: false)
-    guard numbers.count == 2, let generation = UInt64(numbers[0]), let inode = UInt64(numbers[1]), generation > 0,
-      inode > 0
-    else { return nil }
-    self.init(generation: Generation(generation), inode: InodeNumber(inode))
   }
 }
