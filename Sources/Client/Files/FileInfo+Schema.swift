@@ -82,9 +82,6 @@ extension FileInfo {
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
     self.holeByteCount = min(message.holeBytes, message.storedBytes)
   }
-
-  /// Describes a verified record as a process would, but without Unix attributes and trash rule.
-  init(_ record: InodeRecord) throws(BlocktreeError) { try self.init(Inodes.FileInfo(record).message) }
 }
 
 extension DirectoryEntry {

@@ -88,7 +88,7 @@ extension Client {
     }
     return try await self.retryingWhileChanging(path) {
       let found = try await SealedPathWalk(SealedInodeReader(self), parsed).run()
-      let info = try FileInfo(found.content.record)
+      let info = FileInfo(found.content.record)
       guard info.type == .file else { throw BlocktreeError.notRegularFile(info.type, path: parsed) }
       return SealedFile(info: info, readcapPath: "\(found.readcapPath)", path: parsed, content: found.content)
     }

@@ -62,7 +62,7 @@ package final class SealedDirectory: Sendable {
   // MARK: Reading
 
   package func describe(_ path: TreePath) async throws -> FileInfo {
-    try await self.withFile(path) { try FileInfo($0.record) }
+    try await self.withFile(path) { FileInfo($0.record) }
   }
 
   /// All names in a directory, sorted, without descriptions, as one page.
@@ -77,8 +77,8 @@ package final class SealedDirectory: Sendable {
       }
       return try await self.names(in: found)
     }
-    let entries = try names.values.filter { !$0.name.isInTrash }.sorted { $0.name < $1.name }.map { entry in
-      DirectoryEntry(name: "\(entry.name)", id: FileID(entry.fileID), type: try FileType(entry.type.message))
+    let entries = names.values.filter { !$0.name.isInTrash }.sorted { $0.name < $1.name }.map { entry in
+      DirectoryEntry(name: "\(entry.name)", id: FileID(entry.fileID), type: FileType(entry.type))
     }
     return DirectoryPage(entries: entries)
   }
@@ -113,11 +113,11 @@ package final class SealedDirectory: Sendable {
   package func read(_ path: TreePath, count: Int) async throws -> FileBytes {
     try await self.withFile(path) { found in
       if let credential = Self.credential(in: found) {
-        return FileBytes(info: try FileInfo(found.record), bytes: Array(credential.prefix(count)))
+        return FileBytes(info: FileInfo(found.record), bytes: Array(credential.prefix(count)))
       }
       var content = try await self.lazyContent(ofFile: found)
       let bytes = try await ChangeDuringRead.detectingChanges { try await content.read(0..<UInt64(max(0, count))) }
-      return FileBytes(info: try FileInfo(found.record), bytes: bytes)
+      return FileBytes(info: FileInfo(found.record), bytes: bytes)
     }
   }
 
@@ -125,7 +125,7 @@ package final class SealedDirectory: Sendable {
   package func open(_ path: TreePath) async throws -> SealedOpenFile {
     try await self.withFile(path) { found in
       let content = Self.credential(in: found) == nil ? try await self.lazyContent(ofFile: found) : nil
-      return SealedOpenFile(self, found, content, info: try FileInfo(found.record))
+      return SealedOpenFile(self, found, content, info: FileInfo(found.record))
     }
   }
 
@@ -237,7 +237,7 @@ package final class SealedDirectory: Sendable {
 
   private func lazyContent(ofFile found: FoundFile) async throws -> SealedContent {
     guard found.type == .file else {
-      throw BlocktreeError.notRegularFile(try FileType(found.type.message), path: found.path)
+      throw BlocktreeError.notRegularFile(FileType(found.type), path: found.path)
     }
     return try await self.lazyContent(of: found)
   }

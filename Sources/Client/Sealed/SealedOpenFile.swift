@@ -30,7 +30,7 @@ package final class SealedOpenFile: Sendable {
   /// Describes the current version of the file.
   ///
   /// - Throws: ``BlocktreeError`` with the reason ``BlocktreeError/Reason/versionGone`` if the file was removed.
-  package func describe() async throws -> FileInfo { try FileInfo(try await self.currentFile().record) }
+  package func describe() async throws -> FileInfo { FileInfo(try await self.currentFile().record) }
 
   /// The extended attributes, by name.
   package func extendedAttributes() async throws -> [String: [UInt8]] {
@@ -53,12 +53,12 @@ package final class SealedOpenFile: Sendable {
       if let credential = SealedDirectory.credential(in: found) {
         let part = range.clamped(to: 0..<UInt64(credential.count))
         return FileBytes(
-          info: try FileInfo(found.record), bytes: Array(credential[Int(part.lowerBound)..<Int(part.upperBound)]))
+          info: FileInfo(found.record), bytes: Array(credential[Int(part.lowerBound)..<Int(part.upperBound)]))
       }
       if held?.record.version == found.record.version, let part = try await early {
-        return try self.cacheTreeNodes(part)
+        return self.cacheTreeNodes(part)
       }
-      return try self.cacheTreeNodes(try await Self.read(range, of: self.lazyContent(of: found)))
+      return self.cacheTreeNodes(try await Self.read(range, of: self.lazyContent(of: found)))
     }
   }
 
@@ -66,7 +66,7 @@ package final class SealedOpenFile: Sendable {
   package func dataOrHole(at offset: UInt64) async throws -> FileExtent {
     try await self.directory.retryingWhileChanging(self.path) {
       let found = try await self.currentFile()
-      let info = try FileInfo(found.record)
+      let info = FileInfo(found.record)
       guard offset < info.size, info.holeByteCount > 0 else { return FileExtent(dataOf: info) }
       // Reuse the cached tree nodes if the version is the same.
       let held = self.state.withLock { $0.content }
@@ -94,9 +94,9 @@ package final class SealedOpenFile: Sendable {
     return (content, bytes)
   }
 
-  private func cacheTreeNodes(_ part: Part) throws -> FileBytes {
+  private func cacheTreeNodes(_ part: Part) -> FileBytes {
     self.cacheTreeNodes(part.content)
-    return FileBytes(info: try FileInfo(part.content.record), bytes: part.bytes)
+    return FileBytes(info: FileInfo(part.content.record), bytes: part.bytes)
   }
 
   /// Caches the content. If several reads run at the same time, the latest version stays.

@@ -234,12 +234,6 @@ extension BlocktreeError {
   }
 }
 
-extension FileID {
-  init(_ file: Inodes.FileID) {
-    self.init(generation: file.generation.rawValue, inode: file.inode.rawValue)
-  }
-}
-
 /// Combines consecutive indexes into runs.
 enum SectorRuns {
   static func of(_ indexes: [UInt64], level: Int) -> [Blocktree_V1_SectorRun] {

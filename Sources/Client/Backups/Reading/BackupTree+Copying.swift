@@ -13,7 +13,7 @@ extension BackupTree {
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
     let found = try await self.findFile(path)
-    let info = try FileInfo(found.record)
+    let info = FileInfo(found.record)
     let place = try await LocalFile.onThread {
       try LocalFileDestination(destination, followsLinks: options.isDestinationExplicit)
     }
@@ -40,13 +40,13 @@ extension BackupTree {
   package func download(_ path: TreePath, toDescriptor descriptor: Int32) async throws -> FileInfo {
     let found = try await self.findFile(path)
     try await self.copy(found, nil) { part, _ in try LocalFile.write(descriptor, part) }
-    return try FileInfo(found.record)
+    return FileInfo(found.record)
   }
 
   private func findFile(_ path: TreePath) async throws -> FoundFile {
     let found = try await self.find(path, followsLink: true)
     guard found.type == .file || found.type == .credential else {
-      throw BlocktreeError.notRegularFile(try FileType(found.type.message), path: path)
+      throw BlocktreeError.notRegularFile(FileType(found.type), path: path)
     }
     return found
   }

@@ -70,7 +70,7 @@ package final class BackupTree: Sendable {
 
   /// - Parameter followsLink: whether to follow a symbolic link at the end of the path.
   package func stat(_ path: TreePath, followsLink: Bool = true) async throws -> FileInfo {
-    try FileInfo(try await self.find(path, followsLink: followsLink).record)
+    FileInfo(try await self.find(path, followsLink: followsLink).record)
   }
 
   /// The entries of a directory, sorted by name, without those in the trash.
@@ -86,7 +86,7 @@ package final class BackupTree: Sendable {
       var isDamaged = false
       if includesInfo {
         do {
-          info = try FileInfo(try await self.found(entry, in: directory).record)
+          info = FileInfo(try await self.found(entry, in: directory).record)
         } catch let error as BlocktreeError where error.code == .dataLoss {
           isDamaged = true
         } catch let error as BlocktreeError where error.reason == .noBackups {
@@ -95,7 +95,7 @@ package final class BackupTree: Sendable {
       }
       entries.append(
         DirectoryEntry(
-          name: "\(entry.name)", id: FileID(entry.fileID), type: try FileType(entry.type.message), info: info,
+          name: "\(entry.name)", id: FileID(entry.fileID), type: FileType(entry.type), info: info,
           isDamaged: isDamaged))
     }
     return entries

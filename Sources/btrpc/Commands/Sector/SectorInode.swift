@@ -115,7 +115,7 @@ struct RecordJSON: Encodable {
       fencingToken: content.unusedFencingToken, earlierKeys: content.earlierKeys.count,
       directoryFormat: content.directoryFormat, signature: Signature(record.content))
     self.attributes = Attributes(
-      type: BlocktreeClient.FileType(rawValue: Int(attributes.type.rawValue)).description,
+      type: BlocktreeClient.FileType(attributes.type).description,
       mode: attributes.rules.mode.description, owner: attributes.rules.owner.description,
       group: attributes.rules.group.description,
       access: attributes.rules.entries.map { entry in
