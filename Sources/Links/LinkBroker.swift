@@ -281,14 +281,6 @@ struct ReachabilityHistory {
 func withTimeout<Result: Sendable>(
   _ limit: Duration, _ body: @concurrent @escaping @Sendable () async throws -> Result
 ) async throws -> Result {
-  try await withThrowingTaskGroup(of: Result?.self) { group in
-    group.addTask { try await body() }
-    group.addTask {
-      try await Task.sleep(for: limit)
-      return nil
-    }
-    defer { group.cancelAll() }
-    guard let result = try await group.next() ?? nil else { throw LinkError.notMade("no answer in time") }
-    return result
-  }
+  guard let result = try await nilOnTimeout(limit, body) else { throw LinkError.notMade("no answer in time") }
+  return result
 }

@@ -2,6 +2,7 @@
 
 public import BlocktreeSchema
 internal import GRPCCore
+internal import Links
 internal import NIOPosix
 internal import SwiftProtobuf
 internal import Transport
@@ -239,15 +240,7 @@ public struct ClusterClient: Sendable {
 
   private func ask(_ member: Blocktree_V1_ClusterMember, _ dialer: Dialer) async -> Answer {
     let timeout = min(self.timeout ?? Self.memberTimeout, Self.memberTimeout)
-    let answer = await withTaskGroup(of: Answer?.self) { tasks in
-      tasks.addTask { await Self.ask(member, dialer, timeout: timeout) }
-      tasks.addTask {
-        try? await Task.sleep(for: timeout)
-        return nil
-      }
-      defer { tasks.cancelAll() }
-      return await tasks.next() ?? nil
-    }
+    let answer = try? await nilOnTimeout(timeout) { await Self.ask(member, dialer, timeout: timeout) }
     return answer ?? .failure(.deadlineExceeded)
   }
 

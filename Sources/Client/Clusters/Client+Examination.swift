@@ -2,6 +2,7 @@
 
 package import BlocktreeSchema
 internal import GRPCCore
+internal import Links
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -120,25 +121,17 @@ extension Client {
   private func examineOverAssistedConnection(_ path: TreePath, _ addresses: [String], _ limit: Duration) async
     -> ProcessExamination?
   {
-    await withTaskGroup(of: ProcessExamination?.self) { tasks in
-      tasks.addTask {
-        let process = FoundProcess(path: path.description, services: [], addresses: addresses)
-        guard let connection = try? await self.connection(to: process) else { return nil }
-        let link = await self.ownConnections().first { $0.peer == process.path }
-        let way: ProcessExamination.ConnectionRoute =
-          switch link?.kind {
-          case .relayed: .relayed(by: link?.relay)
-          case .reversed, .kept: .calledBack
-          default: .dialled
-          }
-        return await Self.ask(connection, way, limit)
-      }
-      tasks.addTask {
-        try? await Task.sleep(for: limit)
-        return nil
-      }
-      defer { tasks.cancelAll() }
-      return await tasks.next() ?? nil
+    try? await nilOnTimeout(limit) {
+      let process = FoundProcess(path: path.description, services: [], addresses: addresses)
+      guard let connection = try? await self.connection(to: process) else { return nil }
+      let link = await self.ownConnections().first { $0.peer == process.path }
+      let way: ProcessExamination.ConnectionRoute =
+        switch link?.kind {
+        case .relayed: .relayed(by: link?.relay)
+        case .reversed, .kept: .calledBack
+        default: .dialled
+        }
+      return await Self.ask(connection, way, limit)
     }
   }
 

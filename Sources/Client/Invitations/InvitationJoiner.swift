@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Links
 internal import NIOPosix
 internal import SwiftProtobuf
 internal import Transport
@@ -175,15 +176,9 @@ package struct InvitationJoiner: Sendable {
   private static func withTimeout<Result: Sendable>(
     _ limit: Duration, of address: NetworkAddress, _ body: @escaping @Sendable () async throws -> Result
   ) async throws -> Result {
-    try await withThrowingTaskGroup(of: Result.self) { group in
-      group.addTask { try await body() }
-      group.addTask {
-        try await Task.sleep(for: limit)
-        throw InvitationError.unreachable(address, "no answer came in time")
-      }
-      defer { group.cancelAll() }
-      guard let result = try await group.next() else { throw CancellationError() }
-      return result
+    guard let result = try await nilOnTimeout(limit, { try await body() }) else {
+      throw InvitationError.unreachable(address, "no answer came in time")
     }
+    return result
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Links
 internal import Resolver
 private import Synchronization
 internal import Trust
@@ -76,16 +77,7 @@ final class DNSBootstrap: Sendable {
   /// Returns the cached result, or waits for a lookup. Nil if the time limit is reached, the client ends or the task is
   /// cancelled.
   func ask(within limit: Duration?) async -> Answer? {
-    guard let limit else { return await self.ask() }
-    return await withTaskGroup(of: Answer?.self) { group in
-      group.addTask { await self.ask() }
-      group.addTask {
-        try? await Task.sleep(for: limit)
-        return nil
-      }
-      defer { group.cancelAll() }
-      return await group.next() ?? nil
-    }
+    try? await nilOnTimeout(limit) { await self.ask() }
   }
 
   private func ask() async -> Answer? {
