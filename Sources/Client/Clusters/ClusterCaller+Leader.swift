@@ -24,7 +24,7 @@ extension ClusterCaller {
       guard let status = try? await cluster.getStatus(.init(), options: options) else { break }
       if let leader = KnownProcess(status.leader) {
         guard leader.path != connection.peer.path else { return false }
-        self.followLeaderChange(from: connection, to: leader)
+        self.processes.followLeaderChange(from: connection, to: leader)
         return true
       }
       try await Task.sleep(for: Self.leaderRetryPause)

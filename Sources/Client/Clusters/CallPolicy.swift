@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Transport
+
+/// The decisions that ``ProcessCaller`` leaves to its user. A value belongs to one call. The methods are listed in the
+/// order in which an attempt uses them.
+package protocol CallPolicy {
+  /// How long to wait for a new connection (nil for no limit), and whether a timeout marks the address as unresponsive.
+  ///
+  /// - Parameters:
+  ///   - remaining: the time left for the call; nil for no limit.
+  ///   - isAfterTimeout: whether an address was marked as unresponsive since the last successful dial.
+  func dialLimit(
+    for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
+  ) -> (duration: Duration?, marksUnresponsive: Bool)
+
+  /// Notes that the request is sent now.
+  mutating func willSend(over connection: NodeConnection, _ schedule: inout RetrySchedule)
+
+  /// Converts the error of an attempt to the failure that is recorded for the process. Throws to end the call at once.
+  mutating func failure(from error: any Error, _ call: CallProgress) throws -> BlocktreeError
+
+  /// Searches for further processes, because no known one can be reached. Returns whether to retry at once.
+  mutating func findProcesses(after failure: inout BlocktreeError, _ call: inout CallProgress) async -> Bool
+
+  /// Can replace the failure, or extend the schedule, before the schedule decides on a retry.
+  mutating func review(_ failure: inout BlocktreeError, _ call: inout CallProgress)
+}
+
+/// The state of one call of a ``ProcessCaller``.
+package struct CallProgress {
+  package struct Attempt {
+    package let start = ContinuousClock.now
+    let suspension = AwakeTimeout()
+    /// The address that is asked; nil if none is known.
+    package var endpoint: ClusterEndpoints.Endpoint?
+    var connection: NodeConnection?
+    /// Whether the request may have reached the process.
+    package var wasSent = false
+  }
+
+  package var schedule: RetrySchedule
+  package var search = LeaderSearch()
+  /// The current attempt; after the call, the last one.
+  package var attempt = Attempt()
+  /// Whether the call has given up because no process could be reached.
+  var isUnreachable = false
+
+  package init(_ schedule: RetrySchedule) { self.schedule = schedule }
+}

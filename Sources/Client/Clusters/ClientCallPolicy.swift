@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Transport
+internal import Trust
+
+/// How a client's call waits for processes, finds further ones by DNS, and chooses the error to report.
+struct ClientCallPolicy: CallPolicy {
+  private let cluster: ClusterCaller
+  private(set) var state: ClusterCallState
+  /// Use DNS once per call. Processes that are not in the root directory are dropped, and DNS would return them again.
+  private var hasFoundByDNS = false
+  /// The last error that did not refuse the caller's credential.
+  private var lastNonRefusalError: BlocktreeError?
+  /// Processes that do not know the call: how often each said so, and its last error.
+  private var unknownCallErrors: [TreePath: (count: Int, error: BlocktreeError)] = [:]
+
+  init(_ cluster: ClusterCaller, _ state: ClusterCallState) {
+    self.cluster = cluster
+    self.state = state
+  }
+
+  func dialLimit(
+    for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
+  ) -> (duration: Duration?, marksUnresponsive: Bool) {
+    let patience = registry.dialTimeout(for: endpoint, isPatient: self.state.waitsForProcesses)
+    // The configured timeout also limits connecting for a transfer, which has no timeout of its own.
+    let limit = [patience, remaining ?? self.cluster.configuration.timeout].compactMap { $0 }.min()
+    return (limit, patience == limit)
+  }
+
+  mutating func willSend(over connection: NodeConnection, _ schedule: inout RetrySchedule) {
+    self.state.lastAskedProcess = connection.peer.path
+    self.allowReconnection(&schedule)
+  }
+
+  mutating func failure(from error: any Error, _ call: CallProgress) throws -> BlocktreeError {
+    // After cancellation the attempt can fail with any error.
+    try Task.checkCancellation()
+    var error = call.attempt.suspension.adjustedForSuspension(try BlocktreeError(thrown: error))
+    if error.code == .deadlineExceeded, error.reason == nil, error.metadata.isEmpty {
+      error = self.cluster.timeoutErrorWithAddress
+    }
+    if let asked = call.attempt.connection {
+      // A transfer has no time limit of its own, but the client has given up this connection.
+      if call.schedule.deadline == nil, asked.wasUnresponsive { throw self.cluster.timeoutErrorWithAddress }
+      if error.isUnknownCall {
+        self.unknownCallErrors[asked.peer.path] = ((self.unknownCallErrors[asked.peer.path]?.count ?? 0) + 1, error)
+      }
+    }
+    // The leader runs an earlier release that does not know the call. The leader must say so twice, because other
+    // processes may still redirect to a former leader.
+    if let leader = KnownProcess(leaderIn: error), let unknown = self.unknownCallErrors[leader.path], unknown.count > 1
+    {
+      throw unknown.error
+    }
+    if call.attempt.endpoint != nil, error.reason != .credentialRefused { self.lastNonRefusalError = error }
+    return error
+  }
+
+  mutating func findProcesses(after failure: inout BlocktreeError, _ call: inout CallProgress) async -> Bool {
+    guard !self.hasFoundByDNS else { return false }
+    switch await self.cluster.findProcessesByDNS(within: call.schedule.remaining(.now)) {
+    case .found: self.hasFoundByDNS = true
+    case .failed(let reason) where call.attempt.endpoint == nil: failure = reason
+    case .failed, .nothing: break
+    }
+    return self.hasFoundByDNS
+  }
+
+  mutating func review(_ failure: inout BlocktreeError, _ call: inout CallProgress) {
+    // If only some processes refuse the caller's credential, report the error of the others, which may know the
+    // credential but cannot be reached.
+    if failure.reason == .credentialRefused, !call.search.isCredentialRefused {
+      failure = self.lastNonRefusalError ?? failure
+    }
+    guard call.attempt.wasSent, failure.isTransient, !failure.hadNoEffect, !self.state.mayHaveTakenEffect else {
+      return
+    }
+    self.state.mayHaveTakenEffect = true
+    // Only this cluster knows whether the change was made, so wait for its processes.
+    if self.state.isMutation { self.state.waitsForProcesses = true }
+    self.allowReconnection(&call.schedule)
+  }
+
+  private func allowReconnection(_ schedule: inout RetrySchedule) {
+    guard self.state.waitsForProcesses else { return }
+    schedule.extendUnreachableRetries(.now, patience: self.cluster.configuration.reconnectionPatience)
+  }
+}

@@ -1,0 +1,275 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import GRPCCore
+internal import Links
+private import Synchronization
+package import Transport
+package import Trust
+
+/// Calls the processes of one cluster: chooses one, connects to it, records failures, and retries.
+///
+/// All calls go to the last process that served one. Clients and processes use it, each with its own ``CallPolicy``.
+package final class ProcessCaller: Sendable {
+  package typealias WatchedConnection = (
+    place: ClusterEndpoints.Endpoint, connection: NodeConnection, hasOtherAddress: Bool
+  )
+
+  private let pool: ConnectionPool
+  private let onFailure: @Sendable (_ process: TreePath) -> Void
+  private let state: Mutex<State>
+
+  private struct State {
+    var home: TreePath
+    /// Whether a process has confirmed `home`. Until then, it is only assumed.
+    var isHomeConfirmed: Bool
+    var registry: ClusterEndpoints
+    /// The connection used last.
+    var connection: (place: ClusterEndpoints.Endpoint, connection: NodeConnection)?
+    /// The process asked last.
+    var lastAskedEndpoint: ClusterEndpoints.Endpoint?
+    /// Whether an address was marked as unresponsive since the last successful dial.
+    var isAfterTimeout = false
+  }
+
+  /// - Parameters:
+  ///   - scope: the directory that contains the processes' credentials; nil if unknown.
+  ///   - startingPoints: the processes from a profile.
+  ///   - onFailure: learns of each process that could not serve a call. It must not use this caller.
+  package init(
+    _ scope: TreePath?, _ startingPoints: [ClusterEndpoints.Endpoint] = [], pool: ConnectionPool,
+    onFailure: @escaping @Sendable (_ process: TreePath) -> Void = { _ in }
+  ) {
+    self.pool = pool
+    self.onFailure = onFailure
+    self.state = Mutex(
+      State(home: scope ?? .root, isHomeConfirmed: scope != nil, registry: ClusterEndpoints(startingPoints)))
+  }
+
+  /// The directory that contains the processes' credentials. If it is unknown at first, this is the root directory
+  /// until a process was reached.
+  var home: TreePath { self.state.withLock { $0.home } }
+
+  // MARK: Calls
+
+  /// Runs `body` with a connection to a process, and retries it within this cluster.
+  ///
+  /// If a process cannot be reached, does not lead or is busy, the call goes to another process, or to the same one
+  /// later, until the call's ``RetrySchedule`` ends the retries.
+  ///
+  /// - Parameters:
+  ///   - isRepeatable: whether to retry after an attempt that may have been carried out.
+  ///   - isReplayable: whether `body` can be called again at all. Asked after each failed attempt.
+  /// - Throws: the last failure, an error of `policy`, or `CancellationError` during a pause.
+  package func call<Result>(
+    _ call: inout CallProgress, _ policy: inout some CallPolicy, isRepeatable: () -> Bool = { true },
+    isReplayable: () -> Bool = { true }, _ body: (NodeConnection, CallOptions) async throws -> Result
+  ) async throws -> Result {
+    var random = SystemRandomNumberGenerator()
+    while true {
+      var failure: BlocktreeError
+      do {
+        let (place, connection) = try await self.connect(&call, policy)
+        call.attempt.connection = connection
+        var options = CallOptions.defaults
+        options.timeout = call.schedule.remaining(.now)
+        if let remaining = options.timeout, remaining <= .zero { throw self.timeoutErrorWithAddress }
+        call.attempt.wasSent = true
+        policy.willSend(over: connection, &call.schedule)
+        let result = try await body(connection, options)
+        self.state.withLock { $0.registry.served(place) }
+        return result
+      } catch {
+        failure = try policy.failure(from: error, call)
+      }
+      let wasSent = call.attempt.wasSent
+      let pause = self.record(failure, of: call.attempt, &call.search)
+      let isOutage = !wasSent && pause == .outage
+      let hasFound = isOutage ? await policy.findProcesses(after: &failure, &call) : false
+      if !hasFound {
+        policy.review(&failure, &call)
+        guard !wasSent || isReplayable() else { throw failure }
+        let delay = call.schedule.delay(
+          after: failure, wasSent: wasSent, isRepeatable: isRepeatable(), pause: pause, now: .now, using: &random)
+        guard let delay else {
+          call.isUnreachable = isOutage && failure.code != .deadlineExceeded
+          throw failure
+        }
+        if delay > .zero { try await Task.sleep(for: delay) }
+      }
+      call.attempt = CallProgress.Attempt()
+    }
+  }
+
+  /// Chooses the process for an attempt, and connects to it if necessary.
+  private func connect(
+    _ call: inout CallProgress, _ policy: some CallPolicy
+  ) async throws -> (ClusterEndpoints.Endpoint, NodeConnection) {
+    let (next, last) = self.state.withLock { state in
+      let place = call.search.nextCycling(in: state.registry)
+      state.lastAskedEndpoint = place ?? state.lastAskedEndpoint
+      return (place, state.connection?.place == place ? state.connection?.connection : nil)
+    }
+    guard let place = next else {
+      throw BlocktreeError(
+        code: .unavailable, reason: .peerUnreachable, message: "no process of \(self.home) is known",
+        metadata: ["directory": "\(self.home)"], retry: .elsewhere)
+    }
+    call.attempt.endpoint = place
+    if let last, last.isUsable { return (place, last) }
+    return (place, try await self.dial(place, remaining: call.schedule.remaining(.now), policy))
+  }
+
+  /// Gets a connection from the pool, within a time limit. After that, the pool continues to connect for later calls.
+  private func dial(
+    _ place: ClusterEndpoints.Endpoint, remaining: Duration?, _ policy: some CallPolicy
+  ) async throws -> NodeConnection {
+    let (registry, isAfterTimeout) = self.state.withLock { ($0.registry, $0.isAfterTimeout) }
+    let limit = policy.dialLimit(for: place, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
+    let dialled = try await nilOnTimeout(limit.duration) {
+      try await self.pool.connection(to: place.address, expecting: place.path)
+    }
+    guard let connection = dialled else {
+      if limit.marksUnresponsive { self.markUnresponsive(place) }
+      throw BlocktreeError(
+        code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(place.address): no answer in time",
+        metadata: ["address": "\(place.address)"], retry: .elsewhere)
+    }
+    let home = connection.peer.path.parent ?? .root
+    let belongs = self.state.withLock { state in
+      if !state.isHomeConfirmed {
+        state.home = home
+        state.isHomeConfirmed = true
+      }
+      state.isAfterTimeout = false
+      guard home == state.home else {
+        state.registry.forget(place)
+        return false
+      }
+      state.registry.reached(place, process: connection.peer.path)
+      state.connection = (place, connection)
+      return true
+    }
+    guard belongs else {
+      throw BlocktreeError(
+        code: .unavailable, reason: .peerUnreachable,
+        message: "\(place.address) is \(connection.peer.path), which is not in \(self.home)",
+        metadata: ["address": "\(place.address)"], retry: .elsewhere)
+    }
+    return connection
+  }
+
+  /// Records what a failed attempt tells about the process, and returns the pause before the next one.
+  private func record(
+    _ error: BlocktreeError, of attempt: CallProgress.Attempt, _ search: inout LeaderSearch
+  ) -> LeaderSearch.Pause {
+    guard let place = attempt.endpoint else { return .outage }
+    return self.state.withLock { state in
+      if error.reason == .notLeader {
+        let leader = KnownProcess(leaderIn: error)
+        state.registry.declined(place, leader: leader)
+        return search.declined(place, leader: leader, in: state.registry)
+      }
+      // Only the parent cluster is unreachable. The process can serve everything else, so do not mark it as failed.
+      if error.reason == .parentUnreachable { return search.connectionFailed(place, in: state.registry) }
+      if !attempt.wasSent || error.canTryOtherProcess {
+        if let path = state.registry.processPath(of: place) { self.onFailure(path) }
+        state.registry.failed(place)
+        return error.reason == .credentialRefused
+          ? search.refusedCredential(place, in: state.registry)
+          : search.connectionFailed(place, in: state.registry)
+      }
+      if error.reason != nil { state.registry.served(place) }
+      return .outage
+    }
+  }
+
+  // MARK: Known processes
+
+  /// A timeout error with the address that was asked last.
+  var timeoutErrorWithAddress: BlocktreeError {
+    let asked = self.state.withLock { $0.lastAskedEndpoint }
+    return BlocktreeError(
+      code: .deadlineExceeded, message: BlocktreeError.deadlineExceeded.message,
+      metadata: asked.map { ["address": "\($0.address)"] } ?? [:])
+  }
+
+  /// The connection used last, and whether there is another address to try. It may belong to the same process: perhaps
+  /// only the network to the first one has failed.
+  package var connectionToWatch: WatchedConnection? {
+    self.state.withLock { state in
+      guard let (place, connection) = state.connection, connection.isUsable else { return nil }
+      return (place, connection, state.registry.dialTimeout(for: place) != nil)
+    }
+  }
+
+  /// The known processes, in the order in which they are tried.
+  var endpoints: [ClusterEndpoints.Endpoint] {
+    self.state.withLock { state in
+      state.registry.endpointsInOrder.map { .init(path: state.registry.processPath(of: $0), address: $0.address) }
+    }
+  }
+
+  /// The connection used last, if it is still usable.
+  var openConnection: NodeConnection? {
+    self.state.withLock { state in
+      state.connection.flatMap { $0.connection.isUsable ? $0.connection : nil }
+    }
+  }
+
+  /// Records that another process leads than the one at the other end of `connection`.
+  func followLeaderChange(from connection: NodeConnection, to leader: KnownProcess) {
+    self.state.withLock { state in
+      guard let (place, known) = state.connection, known === connection,
+        (leader.path.parent ?? .root) == state.home
+      else { return }
+      state.registry.declined(place, leader: leader)
+    }
+  }
+
+  /// Adds a process, if it belongs to this directory.
+  func learn(_ hint: KnownProcess) {
+    self.state.withLock { state in
+      guard (hint.path.parent ?? .root) == state.home else { return }
+      state.registry.learn(hint)
+    }
+  }
+
+  /// Replaces the list of processes with the one from the parent cluster. Processes that are missing from it were
+  /// revoked, and are no longer asked, except those from the profile.
+  func replaceProcesses(_ hints: [KnownProcess]) {
+    self.state.withLock { state in
+      state.registry.replaceProcesses(hints.filter { ($0.path.parent ?? .root) == state.home })
+      // Do not use an open connection to a revoked process, either.
+      if let place = state.connection?.place, !state.registry.endpointsInOrder.contains(place) {
+        state.connection = nil
+      }
+    }
+  }
+
+  /// Replaces all known addresses, unless `registry` has no new one. Returns whether it has.
+  package func replaceEndpointsIfNew(_ registry: ClusterEndpoints) -> Bool {
+    self.state.withLock { state in
+      guard !Set(registry.endpointsInOrder).isSubset(of: state.registry.endpointsInOrder) else { return false }
+      state.registry = registry
+      return true
+    }
+  }
+
+  /// Adds addresses at which processes may be found.
+  ///
+  /// - Returns: whether one of the addresses is new.
+  func addAddresses(_ addresses: [NetworkAddress]) -> Bool {
+    self.state.withLock { $0.registry.addAddresses(addresses) }
+  }
+
+  /// Records that a process has stopped answering, although its connection is open.
+  package func markUnresponsive(_ place: ClusterEndpoints.Endpoint) {
+    self.state.withLock { state in
+      state.isAfterTimeout = true
+      state.registry.failed(place, wasSilent: true)
+    }
+  }
+
+  /// Whether the next call goes to a process that has already served one.
+  var hasCurrentProcessServed: Bool { self.state.withLock { $0.registry.hasCurrentServed } }
+}
