@@ -284,6 +284,25 @@ struct FailoverTests {
     }
   }
 
+  @Test(
+    "An optimistic write whose answer was lost is applied once, and permits no second write", arguments: [false, true])
+  func optimisticWrite(losesSession: Bool) async throws {
+    try await MockCluster.run { cluster in
+      cluster.state.withLock { state in
+        state.diesAfterApplying = true
+        state.forgetsWhenDying = losesSession
+      }
+      try await cluster.withClient { client in
+        switch try await client.writeOptimistically([1], to: "/file", mode: 0o644) {
+        case .written: #expect(!losesSession)
+        case .failed(let error): #expect(losesSession && error.reason == .sessionUnknown)
+        case .isDirectory, .refused: Issue.record("the caller would write again")
+        }
+      }
+      #expect(cluster.state.withLock { $0.appliedCount } == 1)
+    }
+  }
+
   @Test("An operation that may have been applied under a forgotten session is not repeated")
   func doubtfulSession() async throws {
     try await MockCluster.run { cluster in

@@ -74,7 +74,7 @@ package struct Put: ClientCommand {
           fromDescriptor: 0, to: destination.text, mode: mode, progress: progress.makeFileCallback())
       }
       results.add(local: "-", remote: destination.text, info)
-    } else {
+    } else if try await !self.copyIfSmall(sources, to: destination, client, results) {
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
@@ -92,6 +92,15 @@ package struct Put: ClientCommand {
     }
     if self.options.json { try results.printJSON() }
     if results.hasFailed { throw ExitCode.failure }
+  }
+
+  /// Copies a single small file with as few requests as possible. Returns false if it has done nothing.
+  private func copyIfSmall(
+    _ sources: [String], to destination: RemotePath, _ client: Client, _ results: CopyResults
+  ) async throws -> Bool {
+    guard sources.count == 1, !self.recursive, !self.preserve, let upload = await SmallUpload(reading: sources[0])
+    else { return false }
+    return try await upload.run(to: destination, client, results)
   }
 
   /// Whether the destination is an existing directory. Files are then copied into it.
