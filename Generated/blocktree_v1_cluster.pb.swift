@@ -431,6 +431,14 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._supportedFormatLevel = newValue}
   }
 
+  /// The capabilities of the answering member, as bits. Bit 0: Write has the mode REPLACE_UNCHANGED. Ignore unknown
+  /// bits. Each process also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
+  /// releases, which may have a capability without announcing it.
+  public var capabilities: UInt32 {
+    get {_storage._capabilities}
+    set {_uniqueStorage()._capabilities = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -905,7 +913,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -933,6 +941,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _release: String = String()
     var _formatLevel: UInt32 = 0
     var _supportedFormatLevel: UInt32 = 0
+    var _capabilities: UInt32 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -968,6 +977,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _release = source._release
       _formatLevel = source._formatLevel
       _supportedFormatLevel = source._supportedFormatLevel
+      _capabilities = source._capabilities
     }
   }
 
@@ -1011,6 +1021,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 23: try { try decoder.decodeSingularStringField(value: &_storage._release) }()
         case 24: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
         case 25: try { try decoder.decodeSingularUInt32Field(value: &_storage._supportedFormatLevel) }()
+        case 26: try { try decoder.decodeSingularUInt32Field(value: &_storage._capabilities) }()
         default: break
         }
       }
@@ -1098,6 +1109,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if _storage._supportedFormatLevel != 0 {
         try visitor.visitSingularUInt32Field(value: _storage._supportedFormatLevel, fieldNumber: 25)
       }
+      if _storage._capabilities != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._capabilities, fieldNumber: 26)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1132,6 +1146,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._release != rhs_storage._release {return false}
         if _storage._formatLevel != rhs_storage._formatLevel {return false}
         if _storage._supportedFormatLevel != rhs_storage._supportedFormatLevel {return false}
+        if _storage._capabilities != rhs_storage._capabilities {return false}
         return true
       }
       if !storagesAreEqual {return false}

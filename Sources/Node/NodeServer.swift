@@ -87,6 +87,7 @@ extension Node {
   /// Makes the rules for every call.
   private func callPolicy(_ components: ServerComponents, _ context: NodeContext) -> ServerCallHooks {
     var policy = ServerCallHooks()
+    policy.capabilities = .current
     policy.observer = CallMetrics(context.metrics)
     policy.methodsWithFewFields = [
       Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,

@@ -50,6 +50,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     _ = try self.caller(context)
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(self.cluster.clusterStatus())
     response.release = self.releaseVersion
+    response.capabilities = Capabilities.current.rawValue
     response.clockMs = Int64(clamping: self.nowMilliseconds())
     if let maintenance {
       response.scrub = .init(maintenance.scrubStatus, generation: self.cluster.generation)

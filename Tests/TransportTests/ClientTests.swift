@@ -34,6 +34,20 @@ struct ClientTests {
     }
   }
 
+  @Test("A new connection knows the capabilities of its server", arguments: [0, 1, 0x8000_0003] as [UInt32])
+  func capabilities(bits: UInt32) async throws {
+    var hooks = ServerCallHooks()
+    hooks.capabilities = Capabilities(rawValue: bits)
+    try await withServer(self.security(self.domain.identity(.process, "/node1")), hooks: hooks) { server in
+      try await dialer(self.security(nil)).withConnection(to: server.address) { connection in
+        expectEqual(await connection.capabilities.rawValue, bits)
+        expectEqual(try await connection.text(TestMethod.caller), "anonymous")
+        // The server's acknowledgement of the client's settings changes nothing.
+        expectEqual(await connection.capabilities.rawValue, bits)
+      }
+    }
+  }
+
   @Test("A process at another path than expected is refused")
   func unexpectedServer() async throws {
     try await withServer(self.security(self.domain.identity(.process, "/node1"))) { server in

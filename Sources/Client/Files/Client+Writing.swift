@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import GRPCCore
 internal import SwiftProtobuf
 private import Synchronization
+internal import Transport
 
 /// Takes the bytes of a file that is being written, in order.
 public struct FileWriter: Sendable {
@@ -96,6 +97,33 @@ extension Client {
       throw BlocktreeError(
         code: .unimplemented,
         message: "The process is of an earlier release, and cannot tell whether the file has changed.")
+    }
+  }
+
+  /// Whether the process that performs writes at a path supports ``write(to:replacing:modified:_:)``. Use this before a
+  /// write whose data cannot be sent twice. True after errors that the write itself will report.
+  ///
+  /// - Parameter file: the file at the path.
+  package func supportsConditionalWrite(to path: String, over file: FileID) async -> Bool {
+    if let capabilities = try? await self.capabilitiesOfWriter(at: path), capabilities.contains(.replaceUnchanged) {
+      return true
+    }
+    // Earlier releases announce nothing, and only some of them have the write mode.
+    do {
+      // No file has this version, so nothing is written.
+      try await self.write(to: path, replacing: ReplacedFile(file, version: 0)) { _ in }
+      return true
+    } catch {
+      return (error as? BlocktreeError)?.code != .unimplemented
+    }
+  }
+
+  /// The capabilities of the process that gets a streamed write to a path. Members of a cluster can run different
+  /// releases, so the process that answered the last read may have other ones.
+  private func capabilitiesOfWriter(at path: String) async throws -> Capabilities {
+    let path = try await self.core.resolveAndConnectForWriting(self.treePath(path), timeout: self.timeout)
+    return try await self.core.performRouted(path, timeout: self.timeout, isMutation: false) { attempt in
+      await attempt.cluster.openConnection?.capabilities ?? []
     }
   }
 

@@ -37,6 +37,9 @@ final class CallDispatcher: Sendable {
     self.callHooks = policy
   }
 
+  /// The capabilities that the server announces.
+  var capabilities: Capabilities { self.callHooks.capabilities }
+
   /// Sets the methods that the server has.
   func setMethods(_ methods: [MethodDescriptor]) {
     let methods = methods.map { method in

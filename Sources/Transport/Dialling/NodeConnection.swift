@@ -42,6 +42,11 @@ package final class NodeConnection: Sendable {
   /// continue.
   package var isUsable: Bool { self.channel.isActive && !self.state.isDraining }
 
+  /// The capabilities that the process announced when the connection opened. Sends nothing.
+  package var capabilities: Capabilities {
+    get async { await self.transport.peerCapabilities }
+  }
+
   /// Runs `body`, and the tasks that it starts, on the connection's event loop. Calls then need no switch between
   /// threads, which makes them several times as fast. `body` must not block.
   package func onEventLoop<Result, Failure: Error>(

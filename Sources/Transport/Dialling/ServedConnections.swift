@@ -319,7 +319,8 @@ package final class ServedConnections: Sendable {
     let eventLoop = channel.eventLoop
     let handler = try HTTP2Connection(
       isServer: true, limits: limits, budget: connection.budget, countFields: self.countProtobufFields,
-      inflateInBackground: { BackgroundDecoding(on: eventLoop, $0, then: $1) }, at: eventLoop.now, serve: serve)
+      inflateInBackground: { BackgroundDecoding(on: eventLoop, $0, then: $1) },
+      capabilities: self.calls.capabilities, at: eventLoop.now, serve: serve)
     do { try channel.pipeline.syncOperations.addHandler(handler) } catch { throw .closed }
     self.links?.add(channel, kind, peer: credential?.path, serves: true)
     if let credential { self.scheduleDrainAndClose(channel, at: credential.notAfter) }

@@ -71,11 +71,12 @@ final class HTTP2Connection: ChannelInboundHandler {
   private var hasSentFinalGoAway = false
 
   /// - Parameters:
+  ///   - capabilities: announced to the peer.
   ///   - serve: called with each stream of a client; a server needs it.
   ///   - ending: called once, when the connection takes no new calls.
   init(
     isServer: Bool, limits: TransportLimits, budget: ReceiveBudget? = nil, countFields: FieldCounter? = nil,
-    inflateInBackground: BackgroundInflater? = nil, at now: NIODeadline,
+    inflateInBackground: BackgroundInflater? = nil, capabilities: Capabilities = [], at now: NIODeadline,
     serve: @escaping (HTTP2Stream) -> Void = { _ in }, ending: @escaping () -> Void = {}
   ) throws(ConnectionError) {
     self.isServer = isServer
@@ -89,12 +90,15 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.keepalive = ConnectionKeepalive(limits, isServer: isServer, at: now)
     let record = HTTP2Events(isServer: isServer)
     self.events = record
-    self.session = try HTTP2Session(record, limits)
+    self.session = try HTTP2Session(record, limits, announcing: capabilities)
     record.connection = self
   }
 
   /// Whether a client may begin calls.
   var canBeginCalls: Bool { self.context != nil && !self.hasReportedEnding }
+
+  /// The capabilities that the peer has announced.
+  var peerCapabilities: Capabilities { self.events.peerCapabilities }
 
   // MARK: The channel
 

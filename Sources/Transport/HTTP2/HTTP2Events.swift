@@ -32,6 +32,8 @@ final class HTTP2Events {
   private(set) var isPeerGoingAway = false
   /// Whether the peer has answered a PING since the connection last looked.
   var hasPingAnswer = false
+  /// The capabilities that the peer has announced.
+  private(set) var peerCapabilities: Capabilities = []
 
   var output = ByteBuffer()
 
@@ -127,6 +129,13 @@ final class HTTP2Events {
     }
   }
 
+  fileprivate func receivedSettings(_ frame: nghttp2_settings) {
+    for entry in UnsafeBufferPointer(start: frame.iv, count: frame.niv)
+    where entry.settings_id == Capabilities.settingID {
+      self.peerCapabilities = Capabilities(rawValue: entry.value)
+    }
+  }
+
   fileprivate func streamEnded(_ id: Int32, _ code: UInt32) {
     guard let stream = self.streams.removeValue(forKey: id) else { return }
     if self.lastUsedStream === stream { self.lastUsedStream = nil }
@@ -219,7 +228,12 @@ final class HTTP2Events {
       return 0
     }
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks) { _, frame, record in
-      if let frame { HTTP2Events.of(record)?.receivedFrame(frame.pointee.hd) }
+      guard let frame, let events = HTTP2Events.of(record) else { return 0 }
+      if frame.pointee.hd.type == UInt8(NGHTTP2_SETTINGS.rawValue) {
+        events.receivedSettings(frame.pointee.settings)
+      } else {
+        events.receivedFrame(frame.pointee.hd)
+      }
       return 0
     }
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) { _, _, id, bytes, byteCount, record in

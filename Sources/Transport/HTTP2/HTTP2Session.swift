@@ -16,7 +16,8 @@ final class HTTP2Session {
   private let events: HTTP2Events
   private let session: OpaquePointer
 
-  init(_ record: HTTP2Events, _ limits: TransportLimits) throws(ConnectionError) {
+  init(_ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities) throws(ConnectionError)
+  {
     var option: OpaquePointer?
     nghttp2_option_new(&option)
     defer { nghttp2_option_del(option) }
@@ -41,12 +42,12 @@ final class HTTP2Session {
     guard let session else { throw .closed }
     self.events = record
     self.session = session
-    self.sendSettings(limits)
+    self.sendSettings(limits, capabilities)
   }
 
   deinit { nghttp2_session_del(self.session) }
 
-  private func sendSettings(_ limits: TransportLimits) {
+  private func sendSettings(_ limits: TransportLimits, _ capabilities: Capabilities) {
     var settings: [nghttp2_settings_entry] = [
       (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.streamWindowByteCount),
       (NGHTTP2_SETTINGS_MAX_FRAME_SIZE, TransportLimits.maxFrameByteCount),
@@ -54,6 +55,9 @@ final class HTTP2Session {
       self.events.isServer
         ? (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, limits.maxConcurrentStreams) : (NGHTTP2_SETTINGS_ENABLE_PUSH, 0),
     ].map { nghttp2_settings_entry(settings_id: Int32($0.0.rawValue), value: UInt32(clamping: $0.1)) }
+    if !capabilities.isEmpty {
+      settings.append(nghttp2_settings_entry(settings_id: Capabilities.settingID, value: capabilities.rawValue))
+    }
     nghttp2_submit_settings(self.session, Self.noFlags, &settings, settings.count)
     // Bytes count against the window of the connection only until this process has received them. The windows of the
     // streams wait for the handlers.

@@ -128,15 +128,7 @@ struct DAVSite: Sendable {
     _ writing: ChangeCondition.ConditionalWrite, over former: FileInfo?, _ path: WebPath
   ) async -> Bool {
     guard case .replacingUnchanged = writing, let former else { return true }
-    do {
-      // No file has this version, so nothing is written.
-      try await self.client.write(to: path.text, replacing: ReplacedFile(former.id, version: 0)) { _ in }
-    } catch let error as BlocktreeError where error.code == .unimplemented {
-      return false
-    } catch {
-      // The expected error, or one that the write itself will repeat.
-    }
-    return true
+    return await self.client.supportsConditionalWrite(to: path.text, over: former.id)
   }
 
   private func put(_ path: WebPath, _ request: RequestHead) async -> RequestHeadResult {
