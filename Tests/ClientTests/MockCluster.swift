@@ -73,6 +73,8 @@ final class MockCluster: Sendable {
     var tasks: [Blocktree_V1_Task] = []
     /// Whether the caller may not list tasks.
     var hidesTasks = false
+    /// The limits on space, or the error for a request to list them; nil for a release that has no limits.
+    var spaceLimits: Result<[Blocktree_V1_SpaceLimit], Declined>?
     /// Number of further calls that are refused because the cluster is frozen for a drain.
     var frozenCount = 0
     /// Prepared answers about files, by path.

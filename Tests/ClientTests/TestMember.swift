@@ -34,5 +34,12 @@ struct TestMember: RegistrableRPCService {
         status.leader.addresses = ["\(self.cluster.members[leader].address)"]
       }
     }
+    router.answer(Blocktree_V1_ClusterService.Method.ListQuotas.descriptor) {
+      (_: Blocktree_V1_ListQuotasRequest) -> Blocktree_V1_ListQuotasResponse in
+      guard let limits = try self.cluster.state.withLock({ $0.spaceLimits })?.get() else {
+        throw RPCError(code: .unimplemented, message: "not in this release")
+      }
+      return .with { $0.limits = limits }
+    }
   }
 }

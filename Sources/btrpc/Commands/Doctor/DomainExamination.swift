@@ -55,12 +55,14 @@ struct DomainExamination: Sendable {
     }
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
-    async let spaceLimits = self.visibleSpaceLimits(in: directoriesWithLeader)
-    facts.tasks = await self.visibleTasks(in: facts.clusters.map(\.directory))
-    facts.spaceLimits = await spaceLimits
+    async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
+    let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
+    facts.tasks = tasks.items
+    facts.spaceLimits = await spaceLimits.items ?? []
+    omissions += await spaceLimits.omissions + tasks.omissions
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
-    } else if facts.tasks == nil, !facts.clusters.isEmpty {
+    } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
       omissions.append("background tasks were not checked, as only owners may see them")
     }
     return Result(facts: facts, omissions: omissions)
@@ -211,36 +213,6 @@ struct DomainExamination: Sendable {
       !$0.isProgram
     }.map {
       QueryTarget(path: $0.path, addresses: $0.addresses, services: $0.services)
-    }
-  }
-
-  // MARK: Limits on space
-
-  /// The limits of the clusters that serve the directories. Skips clusters that refuse the caller or do not answer.
-  private func visibleSpaceLimits(in directories: [String]) async -> [SpaceLimit] {
-    await withTaskGroup(of: [SpaceLimit]?.self) { tasks in
-      for directory in directories {
-        tasks.addTask { try? await self.client.cluster(serving: directory).spaceLimits() }
-      }
-      var limits: [SpaceLimit] = []
-      for await found in tasks { limits += found ?? [] }
-      return limits
-    }
-  }
-
-  // MARK: Tasks
-
-  /// The background tasks of the clusters that serve the directories; nil if none of them lists its tasks, for example
-  /// because the caller may not see them.
-  private func visibleTasks(in directories: [String]) async -> [BackgroundTask]? {
-    await withTaskGroup(of: [BackgroundTask]?.self) { tasks in
-      for directory in directories { tasks.addTask { try? await self.client.tasks(at: directory) } }
-      var known: [BackgroundTask]?
-      for await found in tasks {
-        guard let found else { continue }
-        known = (known ?? []) + found.filter { task in !(known ?? []).contains { $0.id == task.id } }
-      }
-      return known?.sorted { ($0.started, $0.id) < ($1.started, $1.id) }
     }
   }
 }
