@@ -103,6 +103,47 @@ struct MessageInboxTests {
     #expect(await inbox.next() == nil)
   }
 
+  /// Stops hosting in a cancelled task while `handle` runs for a message without a reply.
+  private static func stopHosting(
+    gracePeriod: Duration, while handle: @escaping @Sendable (_ isStopping: () -> Bool) async -> Void
+  ) async throws {
+    let inbox = MessageInbox()
+    let (begun, stopping) = (Numbers(), Numbers())
+    let handlers = MessageHandlers(of: inbox, countMax: 1) { message in
+      begun.add(message.call)
+      await handle { !stopping.all.isEmpty }
+      return nil
+    }
+    handlers.begin(Outbox(countMax: 1))
+    #expect(try await Self.put([Self.message(0)], in: inbox) == [1, 0])
+    try await eventually("the handler has begun") { !begun.all.isEmpty }
+    await handlers.endStream()
+    let host = Task { await handlers.finish(gracePeriod: gracePeriod) }
+    host.cancel()
+    stopping.add(0)
+    await host.value
+  }
+
+  @Test("A running handler of a sent message is not cancelled when the program stops hosting")
+  func stopping() async throws {
+    let finished = Numbers()
+    try await Self.stopHosting(gracePeriod: .seconds(3_600)) { isStopping in
+      try? await eventually("the program stops") { isStopping() }
+      // The work fails if it is cancelled.
+      if (try? await Task.sleep(for: .milliseconds(100))) != nil { finished.add(0) }
+    }
+    #expect(finished.all == [0])
+  }
+
+  @Test("A handler that outlasts the grace period is cancelled")
+  func gracePeriod() async throws {
+    let cancelled = Numbers()
+    try await Self.stopHosting(gracePeriod: .milliseconds(1)) { _ in
+      if (try? await Task.sleep(for: .seconds(3_600))) == nil { cancelled.add(0) }
+    }
+    #expect(cancelled.all == [0])
+  }
+
   @Test("Messages beyond the limit are refused, except calls")
   func refused() async throws {
     let inbox = MessageInbox()

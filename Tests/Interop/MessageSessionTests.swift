@@ -315,7 +315,7 @@ struct MessageSessionTests {
         group.addTask {
           try await client.host(["list"], in: "/", concurrency: 1, attached: { _ in attach.yield() }) { message in
             begin.yield()
-            // The first message waits until the task is cancelled. The others need a task that is not cancelled.
+            // The first message outlasts the grace period. The others need a task that is not cancelled.
             let time: Duration = message.payload == Self.payload(0) ? .seconds(3_600) : .milliseconds(1)
             try await Task.sleep(for: time)
             hear.yield(message.payload.bytes)

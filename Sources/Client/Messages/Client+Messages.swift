@@ -307,6 +307,9 @@ extension Client {
   /// more. Messages without a reply that were already received are all handled: running handlers continue, and the
   /// others begin once the services are hosted again.
   ///
+  /// When the task is cancelled, running handlers of messages without a reply have ten seconds to finish before they
+  /// are cancelled. Then the waiting messages are handled, and this function throws.
+  ///
   /// - Parameters:
   ///   - directory: the directory whose processes host the services. Callers find the services there.
   ///   - concurrency: how many messages are handled at the same time, 1 to 256.

@@ -113,14 +113,23 @@ final class MessageHandlers: Sendable {
     for task in tasks { await task.value }
   }
 
-  /// Waits until no message is being handled. If the caller is cancelled, so are the handlers.
-  func finish() async {
+  /// Waits until no message is being handled.
+  ///
+  /// - Parameter gracePeriod: how long the handlers may continue after the caller is cancelled. Then they are
+  ///   cancelled, too, because a handler may wait for that.
+  func finish(gracePeriod: Duration = .seconds(10)) async {
     let tasks = self.state.withLock { $0.tasks.values.map(\.task) }
+    let timer = Mutex<Task<Void, any Error>?>(nil)
     await withTaskCancellationHandler {
       for task in tasks { await task.value }
     } onCancel: {
-      for task in tasks { task.cancel() }
+      let started = Task {
+        try await Task.sleep(for: gracePeriod)
+        for task in tasks { task.cancel() }
+      }
+      timer.withLock { $0 = started }
     }
+    timer.withLock { $0 }?.cancel()
   }
 
   /// Handles the messages that are still in the inbox, even if the caller is cancelled. Call this last.
