@@ -14,7 +14,7 @@ extension Node {
   /// A warrant that names this very store begins the next incarnation with it, but only once. After any other warrant
   /// the store is set aside, and the process returns as a new member.
   ///
-  /// - Returns: nil when the store was set aside, or was rolled back.
+  /// - Returns: nil when the store was set aside, or was rolled back and other members have newer data.
   func openStoreOfLatestIncarnation(_ context: NodeContext, _ storage: MemberStorage) async throws -> SectorStore? {
     let store = try await self.openExistingStore(storage.generation, context.pool)
     let (member, own) = (store.configuration.presetMemberID, context.identity.credential.path)
@@ -42,6 +42,15 @@ extension Node {
     }
     let completed = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
     guard completed != Self.digest(of: warrant) else {
+      // Without other members, the process cannot get the newer data by joining again.
+      if MemberListFile.listsNoOtherMember(self.directory) {
+        throw NodeError.inconsistent(
+          """
+          \(storage.storeLocation.path) is older than the recovery that began with it, so its disk was rolled back, \
+          and the cluster has no other process: move this store away and use 'btnode restore'; or, to continue with \
+          the older data, remove "completedRecovery" from \(self.directory.stateFile)
+          """)
+      }
       // The other members of the new incarnation have continued since then, so it must not begin again.
       context.end.request(.storeRolledBack)
       return nil

@@ -183,6 +183,41 @@ struct ClusterRecoveryTests {
     }
   }
 
+  @Test("a survivor that is still alone says how to continue after its store was rolled back, and that works")
+  func rolledBackAlone() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      try await cluster.withClient { _ = try await $0.makeDirectory("/before") }
+      let (survivor, _) = try await cluster.killFollowers()
+      await cluster.kill(survivor)
+      let copy = try await cluster.copyDirectory(of: survivor)
+      try await cluster.start(survivor)
+      try await cluster.expectNoLeader(known: survivor)
+      try await cluster.recover(with: survivor)
+      let directory = cluster.directory(survivor)
+      try await eventually("it lists no other member") {
+        try !String(contentsOfFile: "\(directory)/members.json", encoding: .utf8).contains("path")
+      }
+
+      await cluster.kill(survivor)
+      try FileManager.default.removeItem(atPath: "\(directory)/generation-1")
+      try FileManager.default.moveItem(
+        atPath: "\(cluster.directory(copy))/generation-1", toPath: "\(directory)/generation-1")
+      _ = try? await cluster.start(survivor)
+      try await eventually("it refuses to start") { !cluster.isRunning(survivor) }
+      #expect(cluster.logText(survivor).contains("the cluster has no other process"), "\(cluster.logText(survivor))")
+
+      let file = URL(filePath: "\(directory)/node.json")
+      var state = try #require(try JSONSerialization.jsonObject(with: Data(contentsOf: file)) as? [String: Any])
+      #expect(state.removeValue(forKey: "completedRecovery") != nil)
+      try JSONSerialization.data(withJSONObject: state).write(to: file)
+      try await cluster.start(survivor)
+      try await eventually("it serves the older data") {
+        (try? await cluster.withClient { _ = try await $0.stat("/before") }) != nil
+      }
+      #expect(try await cluster.status(of: survivor).incarnation == 2)
+    }
+  }
+
   @Test("a cluster refuses a recovery while it has a leader, or with another key than the root principal's")
   func refused() async throws {
     try await DaemonCluster.with(3) { cluster in

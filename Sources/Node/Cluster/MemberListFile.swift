@@ -44,6 +44,11 @@ final class MemberListFile: Sendable {
     }
   }
 
+  /// Whether the process was last known to be the only member; false when the file does not exist or cannot be read.
+  static func listsNoOtherMember(_ directory: NodeDirectory) -> Bool {
+    self.content(of: directory)?.members.isEmpty ?? false
+  }
+
   private static func content(of directory: NodeDirectory) -> Content? {
     guard let bytes = try? OwnerOnlyFiles.read(directory.members),
       let content = try? JSONDecoder().decode(Content.self, from: Data(bytes)),
