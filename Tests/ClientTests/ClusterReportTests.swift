@@ -165,6 +165,40 @@ struct ClusterReportTests {
     #expect(line(0, 2, 0) == "format:      level 1")
   }
 
+  /// An overview of members with these format levels; nil for a member that does not answer.
+  private static func overview(levels: [UInt32?]) -> ClusterOverview {
+    let members = levels.enumerated().map { number, level -> ClusterOverview.Member in
+      var member = Self.member(UInt64(number) + 1, .voter, lag: 0)
+      member.process = "/node\(number + 1)"
+      var own = Self.answer(member.member, .follower)
+      own.formatLevel = level ?? 0
+      let silent = BlocktreeError(code: .deadlineExceeded, message: "late")
+      return .init(member, own: level == nil ? .failure(silent) : .success(own))
+    }
+    return ClusterOverview(view: Self.answer(1, .leader), members: members)
+  }
+
+  @Test("Raising the format level waits until each member has confirmed it once")
+  func formatLevelConfirmed() async throws {
+    var rounds: [[UInt32?]] = [[2, 1, nil], [2, 2, 1], [2, nil, 2]]
+    let unconfirmed = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .seconds(300)) {
+      Self.overview(levels: rounds.isEmpty ? [nil, nil, nil] : rounds.removeFirst())
+    }
+    #expect(unconfirmed == [] && rounds.isEmpty)
+  }
+
+  @Test("Members that do not confirm the format level in time are named")
+  func formatLevelUnconfirmed() async throws {
+    let late = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .zero) {
+      Self.overview(levels: [2, 1, nil])
+    }
+    #expect(late == ["/node2", "/node3"])
+    let unknown = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .zero) {
+      throw BlocktreeError(code: .deadlineExceeded, message: "late")
+    }
+    #expect(unknown == nil)
+  }
+
   @Test("A refusal to raise the format level says what to do")
   func formatLevelRefusal() throws {
     func text(_ metadata: [String: String]) -> String {

@@ -2,6 +2,7 @@
 
 package import ArgumentParser
 package import BlocktreeClient
+internal import BlocktreeSchema
 
 /// `btrpc cluster raise-format`
 package struct ClusterRaiseFormat: ClientCommand {
@@ -15,6 +16,8 @@ package struct ClusterRaiseFormat: ClientCommand {
       This cannot be undone: earlier releases cannot open the cluster's data afterwards, so you cannot go back to them. \
       All processes of the cluster must be running. Only the owner of the directory that the cluster serves, and the \
       owner of the root directory, can do this.
+
+      The command waits about ten seconds for all processes to apply the level, and names those that have not.
 
       EXAMPLES:
         btrpc cluster raise-format
@@ -31,21 +34,60 @@ package struct ClusterRaiseFormat: ClientCommand {
 
   package init() {}
 
-  private struct Raised: Encodable { var formatLevel: UInt32 }
+  private struct Raised: Encodable {
+    var formatLevel: UInt32
+    /// The processes that have not confirmed the level; nil if no process answered.
+    var unconfirmedProcesses: [String]?
+  }
+
+  private static let confirmationTimeout = Duration.seconds(10)
 
   package func validate() throws {
     guard self.level != 0 else { throw ValidationError("The lowest level is 1.") }
   }
 
   package func run(_ client: Client) async throws {
+    var cluster = try await self.scope.cluster(client)
     let level: UInt32
     do {
-      level = try await self.scope.cluster(client).raiseFormatLevel(to: self.level)
+      level = try await cluster.raiseFormatLevel(to: self.level)
     } catch let error as BlocktreeError {
       throw Self.explained(error)
     }
-    if self.options.json { return try JSONOutput.print(Raised(formatLevel: level)) }
+    cluster.timeout = ClusterClient.memberTimeout
+    let unconfirmed = try await Self.waitForMembers(toApply: level, within: Self.confirmationTimeout, cluster.overview)
+    if self.options.json { return try JSONOutput.print(Raised(formatLevel: level, unconfirmedProcesses: unconfirmed)) }
     try CommandOutput.printLine("the cluster has format level \(level)")
+    guard unconfirmed != [] else { return }
+    CommandOutput.flushQuietly()
+    let processes = unconfirmed?.joined(separator: ", ") ?? "the processes"
+    CommandOutput.printError(
+      Terminal.escaped(
+        "btrpc: \(processes) did not confirm the level, and may still start with an earlier release; "
+          + "run this command again to check"))
+  }
+
+  /// Asks the members until all have applied a level. The leader's answer only says that a majority has stored it.
+  ///
+  /// - Returns: the members that have not confirmed the level in time; nil if no process answered.
+  package static func waitForMembers(
+    toApply level: UInt32, within timeout: Duration, _ overview: () async throws -> ClusterOverview
+  ) async throws -> [String]? {
+    // Every store has the first level, and earlier releases report none.
+    guard level > 1 else { return [] }
+    let deadline = ContinuousClock.now + timeout
+    var confirmed: Set<UInt64> = []
+    var unconfirmed: [String]?
+    while true {
+      if let members = try? await overview().members {
+        for member in members where ((try? member.own.get())?.formatLevel ?? 0) >= level {
+          confirmed.insert(member.member.member)
+        }
+        unconfirmed = members.filter { !confirmed.contains($0.member.member) }.map { ClusterReport.Member($0).name }
+      }
+      if unconfirmed == [] || ContinuousClock.now >= deadline { return unconfirmed }
+      try await Task.sleep(for: .milliseconds(100))
+    }
   }
 
   /// An error that says what to do after a refusal.

@@ -272,7 +272,7 @@ extension ClusterReport.Member {
   }
 
   /// The path, or the id if the path is unknown.
-  fileprivate var name: String { self.process.isEmpty ? self.id : self.process }
+  var name: String { self.process.isEmpty ? self.id : self.process }
 
   fileprivate var memberRow: [String] {
     // Show how the process differs from an ordinary voter. Every learner is a follower, so leave out `follower`.
