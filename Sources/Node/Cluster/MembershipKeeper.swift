@@ -53,8 +53,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     var incompatibleProcesses: Set<TreePath> = []
     /// The state at the last check, if there was nothing to do.
     var lastIdleRevision: SectorCluster.StateRevision?
-    /// When this member last gave up leadership because its store is damaged.
-    var lastDamageHandover: ContinuousClock.Instant?
+    var damageHandover = DamageHandoverPolicy()
   }
 
   /// How often everything is checked when nothing seems to have changed.
@@ -301,20 +300,6 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   private static let logRetentionAfterSnapshot = Duration.seconds(30)
 
-  /// All members may be damaged. They must not pass leadership around all the time.
-  private static let damageHandoverInterval = Duration.seconds(60)
-
-  /// Lets another member lead and send the snapshot, because this member cannot read its own data.
-  private func handOverBecauseOfDamage() async {
-    let isDue = self.state.withLock { state -> Bool in
-      let now = ContinuousClock.now
-      if let last = state.lastDamageHandover, now - last < Self.damageHandoverInterval { return false }
-      state.lastDamageHandover = now
-      return true
-    }
-    if isDue { await LeadershipHandover.handOverLeadership(self.cluster.replica) }
-  }
-
   private func sendSnapshot(to member: MemberID) async {
     var index: StoreLogIndex?
     if let path = self.cluster.path(of: member) {
@@ -334,7 +319,9 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       } catch {
         self.incarnations.checkRefusal(error)
         self.logger.warning("a snapshot was not sent", metadata: ["to": "\(path)", "error": "\(error)"])
-        if case .damaged? = error as? StoreError { await self.handOverBecauseOfDamage() }
+        if self.state.withLock({ $0.damageHandover.shouldHandOver(after: error, at: .now) }) {
+          await LeadershipHandover.handOverLeadership(self.cluster.replica)
+        }
         // If the member's disk hangs, the next snapshot follows soon and is open for just as long. The store reuses
         // disk space only after a checkpoint without an open snapshot, so write one in between.
         if (error as? StatusDetails)?.code == .deadlineExceeded { try? await self.cluster.store.checkpoint() }
