@@ -46,6 +46,8 @@ struct MessageInboxTests {
           }
         }
       }
+      // A handler that starts after the messages have arrived would find one without being woken.
+      try await eventually("all wait") { inbox.waitingHandlerCount == numbers.count }
       try await eventLoop.submit {
         let port = StreamPort(NoPipe(), on: eventLoop)
         let messages = numbers.sorted().map { number in

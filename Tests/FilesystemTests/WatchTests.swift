@@ -308,7 +308,11 @@ struct WatchTests {
   func count() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in
       for _ in 0...WatchLimits.watchesPerPrincipalMax {
-        try await filesystem.watch(.init(path("/"), wait: .zero), for: InProcessDomain.owner) { _ in }
+        var countWhileRunning = 0
+        try await filesystem.watch(.init(path("/"), wait: .zero), for: InProcessDomain.owner) { _ in
+          countWhileRunning = filesystem.watches.count
+        }
+        try #require(countWhileRunning == 1 && filesystem.watches.count == 0)
       }
     }
   }

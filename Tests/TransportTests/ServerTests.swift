@@ -300,15 +300,30 @@ struct ServerTests {
     }
   }
 
+  /// Counts the connections that begin with a known preamble, and has them closed.
+  private struct PreambleCounter: PreambleConnectionHandler {
+    let count = Counter()
+
+    func takeOver(_ channel: any Channel, _ preamble: Preamble) -> Bool {
+      self.count.add(1)
+      return false
+    }
+  }
+
   @Test("A connection that begins with a preamble of an unknown kind is closed")
   func unknownPreamble() async throws {
     var limits = TransportLimits()
     limits.handshakeTimeout = .seconds(600)
-    try await withServer(self.security, limits: limits) { server in
-      let client = try await RawClient.connect(server.address)
+    let handler = PreambleCounter()
+    try await withServer(self.security, limits: limits, prefaced: handler) { server in
       let token = String(repeating: "\0", count: LinkToken.byteCount)
-      try await client.write("blktree\u{1}\u{9}\(token)")
-      try await eventually { !client.channel.isActive }
+      // Only the second kind is known, and reaches the handler.
+      for (kind, count) in [("\u{9}", 0), ("\u{1}", 1)] {
+        let client = try await RawClient.connect(server.address)
+        try await client.write("blktree\u{1}\(kind)\(token)")
+        try await eventually { !client.channel.isActive }
+        #expect(handler.count.value == count)
+      }
     }
   }
 
@@ -644,6 +659,7 @@ struct ServerTests {
           }
         }
         await server.service.holding.wait()
+        #expect(server.connections.counts.open == 1)
         connection.close()
         await server.service.held.wait()
         try await eventually { server.connections.counts == (0, 0) }
@@ -666,6 +682,8 @@ struct ServerTests {
       // This client completes the TLS handshake but sends no HTTP/2, so pings get no answer.
       let silent = try await RawClient.connect(server.address, tls: NIOSSLContext(configuration: configuration))
       try await silent.closed()
+      // A failed handshake would close the connection, too, but before the server sends any HTTP/2.
+      #expect(silent.receivedByteCount.value > 0)
       try await eventually { server.connections.counts == (0, 0) }
     }
   }
@@ -890,19 +908,22 @@ struct ServerTests {
 /// A plain socket, with the test's own TLS or none.
 struct RawClient {
   let channel: any Channel
+  /// With TLS, only decrypted bytes count.
+  let receivedByteCount: Counter
 
   static func connect(_ address: NetworkAddress, tls: NIOSSLContext? = nil) async throws -> RawClient {
+    let received = Counter()
     let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           if let tls {
             try channel.pipeline.syncOperations.addHandler(NIOSSLClientHandler(context: tls, serverHostname: nil))
           }
-          try channel.pipeline.syncOperations.addHandler(Sink())
+          try channel.pipeline.syncOperations.addHandler(Sink(received))
         }
       }
       .connect(host: address.host, port: Int(address.port)).get()
-    return RawClient(channel: channel)
+    return RawClient(channel: channel, receivedByteCount: received)
   }
 
   func write(_ text: String) async throws {
@@ -917,7 +938,14 @@ struct RawClient {
   private final class Sink: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {}
+    private let received: Counter
+
+    init(_ received: Counter) { self.received = received }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+      self.received.add(self.unwrapInboundIn(data).readableBytes)
+    }
+
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
   }
 }

@@ -208,7 +208,7 @@ func withServer(
   serves: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in true },
   needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)? = nil,
   singleRequestMethods: [SingleRequestMethod] = [], countFields: HTTP2Connection.FieldCounter? = nil,
-  hooks: ServerCallHooks = ServerCallHooks(),
+  hooks: ServerCallHooks = ServerCallHooks(), prefaced: (any PreambleConnectionHandler)? = nil,
   _ body: @escaping (TestServer) async throws -> Void
 ) async throws {
   let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -217,8 +217,8 @@ func withServer(
   let service = BytesService()
   let transport = try NodeServerTransport(
     security: security, listeningOn: [ListenAddress(host: "127.0.0.1", port: 0)], group: group, limits: limits,
-    directMethods: [TestMethod.echoDirectly], policy: hooks, countFields: countFields, serves: serves,
-    needs: needs, logger: logger)
+    prefaced: prefaced, directMethods: [TestMethod.echoDirectly], policy: hooks, countFields: countFields,
+    serves: serves, needs: needs, logger: logger)
   transport.setSingleRequestMethods(singleRequestMethods)
   let server = GRPCServer(transport: transport, services: [service])
   let result: Result<Void, any Error>

@@ -70,6 +70,9 @@ final class MessageInbox: Sendable {
   /// The address of the program that receives the messages. Set before the first message arrives.
   var actor: String { self.state.withLock { $0.actor } }
 
+  /// The number of handlers that wait for a message.
+  var waitingHandlerCount: Int { self.state.withLock { $0.waitingHandlers.count } }
+
   /// Prepares for the next stream. Drops calls of the former stream, because their callers have received an error.
   func prepareForNextStream() {
     self.state.withLock { state in
