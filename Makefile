@@ -53,6 +53,7 @@ test: ## Runs all tests, interoperability included; or those that FILTER names.
 	@scripts/install-conda grpcurl
 	scripts/swift build --build-tests
 	scripts/test $(if $(FILTER),'$(FILTER)')
+	$(if $(FILTER),,scripts/test-simulation)
 
 .PHONY: test-mount
 test-mount: ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
@@ -159,26 +160,26 @@ bench-table: ## Joins what bench-cluster, bench-messages and bench have measured
 	@$(SHIPPED)/btbench table $(wildcard .build/bench-cluster.json .build/bench-relay.json .build/bench.json)
 
 # The number of simulated worlds, and the seed of the first one.
-simulate: SEEDS ?= 500
-simulate-cluster simulate-domain: SEEDS ?= 20
+simulate-raft: SEEDS ?= 500
+simulate simulate-cluster: SEEDS ?= 20
 FROM ?= 1
 # How many simulated domains run at once.
 JOBS ?= 2
 # With FAST=1, all modules are optimized, in a build of its own. That is worth its time for thousands of domains.
 FAST ?=
 
-.PHONY: simulate
-simulate: ## Runs the consensus core in SEEDS=500 simulated worlds, from seed FROM=1 on, optimized.
+.PHONY: simulate-raft
+simulate-raft: ## Runs the consensus core in SEEDS=500 simulated worlds, from seed FROM=1 on, optimized.
 	@scripts/install-packages $(BUILD_PACKAGES)
 	scripts/swift build --product simulate
 	.build/release/simulate --seeds $(SEEDS) --from $(FROM)
 
 simulated-system := .build/simulated-system/libSimulatedSystem.so .build/simulated-system/simulate-system
 
-.PHONY: simulate-domain
-simulate-domain: $(simulated-system)
-simulate-domain: build-simulated = $(if $(FAST),BLOCKTREE_OPTIMIZED=1 )scripts/swift build $(if $(FAST),--scratch-path .build/optimized )--product
-simulate-domain: ## Lets people work in a domain of simulated machines with faults: SEEDS=20 worlds, from seed FROM=1 on.
+.PHONY: simulate
+simulate: $(simulated-system)
+simulate: build-simulated = $(if $(FAST),BLOCKTREE_OPTIMIZED=1 )scripts/swift build $(if $(FAST),--scratch-path .build/optimized )--product
+simulate: ## Lets people work in a domain of simulated machines with faults: SEEDS=20 worlds, from seed FROM=1 on.
 	@scripts/can-simulate
 	@scripts/install-packages $(BUILD_PACKAGES)
 	$(build-simulated) btnode

@@ -19,7 +19,7 @@ let strict: [SwiftSetting] =
   ] + (forTests ? [.define("INJECTED_FAULTS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
 
 // For tests, optimize only modules that compute a lot or process each byte. The others spend their time waiting, and
-// compile three times as fast without optimization. `make simulate-domain FAST=1` sets this to optimize all.
+// compile three times as fast without optimization. `make simulate FAST=1` sets this to optimize all.
 let isOptimized = Context.environment["BLOCKTREE_OPTIMIZED"] != nil
 let directing = strict + (forTests && !isOptimized ? [.unsafeFlags(["-Onone"])] : [])
 

@@ -104,6 +104,8 @@ void join_world(void) {
 
 __attribute__((constructor)) static void start(void) {
   if (!getenv("SIMULATED_SYSTEM")) return;
+  // Programs copy their environment to the heap, and this path differs between clones: see Heap.c.
+  unsetenv("LD_PRELOAD");
   me();
   start_threads();
   replace_swift_executor();

@@ -24,9 +24,10 @@ struct Options {
   var isHelp = false
 
   static let ownPath: String = {
-    var path = [CChar](repeating: 0, count: Int(PATH_MAX))
-    let count = readlink("/proc/self/exe", &path, path.count - 1)
-    return String(decoding: path.prefix(max(0, count)).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    // In a world, `readlink` would return the link that has started this program.
+    guard let path = realpath("/proc/self/exe", nil) else { return "simulate-domain" }
+    defer { free(path) }
+    return String(cString: path)
   }()
   private static let defaultSystem: String = {
     let paths = ["../..", "../../.."].map { (parent: String) in "\(Self.ownDirectory)/\(parent)/simulated-system" }

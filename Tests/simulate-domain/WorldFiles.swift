@@ -6,6 +6,8 @@ enum WorldFiles {
   static let program = "../btnode"
   /// The program that people use on the command line.
   static let clientProgram = "../btrpc"
+  /// This program, in which people work.
+  static let director = "../simulate-domain"
   /// A line for each world: seed, operations, faults, virtual milliseconds, failures, hash.
   static let counts = "../counts"
   /// Exists when a world has failed.

@@ -10,14 +10,14 @@ struct WorldRunner {
   private let system: String
   private let program: String
   private let clientProgram: String
-  /// The directory of all jobs. Its name is always the same, because worlds depend on it.
-  private let base = "/dev/shm/simulate-domain-\(getuid())"
+  /// The directory of all jobs. Its name has the same length for each user, because worlds depend on that.
+  private let base = String(format: "/dev/shm/simulate-domain-%08x", getuid())
 
   private static let shownLogLinesMax = 100
 
   init(_ options: Options) throws {
     self.options = options
-    self.system = try absolutePath("\(options.system)/simulate-system", hint: "`make simulate-domain` builds it")
+    self.system = try absolutePath("\(options.system)/simulate-system", hint: "`make simulate` builds it")
     self.program = try absolutePath(options.program, hint: "`make build` builds it")
     self.clientProgram = try absolutePath(options.clientProgram, hint: "`make build` builds it")
   }
@@ -97,12 +97,17 @@ struct WorldRunner {
     let directory = "\(self.base)/\(job)"
     let world = "\(directory)/world"
     guard mkdir(directory, 0o700) == 0, mkdir(world, 0o700) == 0 else { throw systemError(world) }
-    for (link, program) in [(WorldFiles.program, self.program), (WorldFiles.clientProgram, self.clientProgram)] {
+    // With links, the programs have the same paths in every clone.
+    let links = [
+      WorldFiles.program: self.program, WorldFiles.clientProgram: self.clientProgram,
+      WorldFiles.director: Options.ownPath,
+    ]
+    for (link, program) in links {
       try FileManager.default.createSymbolicLink(atPath: "\(world)/\(link)", withDestinationPath: program)
     }
     let core = self.options.jobCount > 1 ? ["--core", "\(job)"] : []
     let director = DirectorOptions(self.options, firstSeed: seed, worldCount: count, directory: world)
-    let command = [self.system] + core + [Options.ownPath] + director.arguments
+    let command = [self.system] + core + ["\(world)/\(WorldFiles.director)"] + director.arguments
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
