@@ -317,11 +317,9 @@ extension Filesystem {
   func newestEntry(
     _ name: PathComponent, in state: InodeState
   ) async throws(FilesystemError) -> (known: InodeState.VerifiedVersion, entry: DirectoryEntry?)? {
-    // Retry if the directory changes between reading its record and its sectors.
-    try await self.retryingConflicts {
-      () throws(FilesystemError) -> (known: InodeState.VerifiedVersion, entry: DirectoryEntry?)?? in
-      guard let known = try await self.newestDirectory(state) else { return .some(nil) }
-      return (known, try await self.entry(name, in: state, known))
+    try await self.readingNewestDirectory(state) {
+      known throws(FilesystemError) -> (known: InodeState.VerifiedVersion, entry: DirectoryEntry?) in
+      (known, try await self.entry(name, in: state, known))
     }
   }
 
@@ -365,9 +363,8 @@ extension Filesystem {
   func newestEntries(
     in state: InodeState, where isWanted: (DirectoryEntry) -> Bool = { _ in true }
   ) async throws(FilesystemError) -> [DirectoryEntry]? {
-    try await self.retryingConflicts { () throws(FilesystemError) -> [DirectoryEntry]?? in
-      guard let known = try await self.newestDirectory(state) else { return .some(nil) }
-      return try await self.entries(in: state, known, where: isWanted)
+    try await self.readingNewestDirectory(state) { known throws(FilesystemError) -> [DirectoryEntry] in
+      try await self.entries(in: state, known, where: isWanted)
     }
   }
 
@@ -406,8 +403,7 @@ extension Filesystem {
 
   /// Up to about `count` entries of a directory, empty only if it has none; nil when the directory was removed.
   func firstEntries(in state: InodeState, count: Int) async throws(FilesystemError) -> [DirectoryEntry]? {
-    try await self.retryingConflicts { () throws(FilesystemError) -> [DirectoryEntry]?? in
-      guard let known = try await self.newestDirectory(state) else { return .some(nil) }
+    try await self.readingNewestDirectory(state) { known throws(FilesystemError) -> [DirectoryEntry] in
       var page = try await self.page(of: state, known, from: nil, count: count)
       while page.entries.isEmpty, let next = page.next {
         page = try await self.page(of: state, known, from: next, count: count)
@@ -423,9 +419,8 @@ extension Filesystem {
   ) async throws(FilesystemError) -> (known: InodeState.VerifiedVersion, entries: [DirectoryEntry])? {
     guard !scan.isDone else { return nil }
     let (directory, cursor) = (scan.directory, scan.next)
-    let page = try await self.retryingConflicts {
-      () throws(FilesystemError) -> (InodeState.VerifiedVersion, [DirectoryEntry], DirectoryCursor?)?? in
-      guard let known = try await self.newestDirectory(directory) else { return .some(nil) }
+    let page = try await self.readingNewestDirectory(directory) {
+      known throws(FilesystemError) -> (InodeState.VerifiedVersion, [DirectoryEntry], DirectoryCursor?) in
       // A small directory is in memory anyway.
       if case .list(let list)? = known.directory { return (known, Array(list.all), nil) }
       let page = try await self.page(of: directory, known, from: cursor, count: DirectoryScan.entriesPerPageMax)

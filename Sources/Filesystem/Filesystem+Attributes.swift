@@ -16,7 +16,8 @@ extension Filesystem {
   ) async throws(FilesystemError) -> FileInfo {
     _ = try request.writingPrincipal()
     return try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      let (place, inode, known, _) = try await self.resolveExistingFile(path, for: request.caller, follow: follow)
+      guard let (place, inode, known, _) = try await self.attemptFileLookup(path, for: request.caller, follow: follow)
+      else { return nil }
       try self.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.permits(.write, of: known.record, at: place, for: request.caller)
       return try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)

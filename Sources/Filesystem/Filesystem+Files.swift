@@ -73,7 +73,9 @@ extension Filesystem {
     -> FileReader
   {
     try await self.retryingPathLookup { () throws(FilesystemError) -> FileReader? in
-      let (place, state, known, _) = try await self.resolveExistingFile(path, for: caller, follow: true)
+      guard let (place, state, known, _) = try await self.attemptFileLookup(path, for: caller, follow: true) else {
+        return nil
+      }
       try self.requirePermission(.read, of: known.record, at: place, for: caller)
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file || state.type == .credential else { throw .wrongType }
@@ -196,8 +198,10 @@ extension Filesystem {
     _ = try request.writingPrincipal()
     try change.checkDataSize()
     return try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      let (place, state, known, _) = try await self.resolveExistingFile(
-        path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
+      guard
+        let (place, state, known, _) = try await self.attemptFileLookup(
+          path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
+      else { return nil }
       try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file else { throw .wrongType }

@@ -38,7 +38,9 @@ extension Filesystem {
       () throws(FilesystemError) -> (
         ResolvedPath, InodeState, InodeState.VerifiedVersion, Bool, (entries: [DirectoryEntry], next: DirectoryCursor?)
       )? in
-      let (place, state, known, _) = try await self.resolveExistingFile(path, for: caller, follow: true)
+      guard let (place, state, known, _) = try await self.attemptFileLookup(path, for: caller, follow: true) else {
+        return nil
+      }
       // Check permission before revealing whether this is a directory.
       try self.requirePermission(.read, of: known.record, at: place, for: caller)
       guard let found = try await self.newestDirectoryOrStaleHome(state) else { return nil }
@@ -134,7 +136,9 @@ extension Filesystem {
     _ path: some FileReferenceConvertible, for caller: CallerIdentity
   ) async throws(FilesystemError) -> [UInt8] {
     try await self.retryingPathLookup { () throws(FilesystemError) -> [UInt8]? in
-      let (place, state, known, _) = try await self.resolveExistingFile(path, for: caller, follow: false)
+      guard let (place, state, known, _) = try await self.attemptFileLookup(path, for: caller, follow: false) else {
+        return nil
+      }
       try self.requirePermission([], of: known.record, at: place, for: caller)
       return try await self.symbolicLinkTargetIfPresent(of: state)
     }

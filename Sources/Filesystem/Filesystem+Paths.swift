@@ -59,21 +59,28 @@ extension Filesystem {
     entersLastEvenIfDelegated: Bool = false,
     needsMember: Bool = false, rotating keys: PathKeysToRotate = .none
   ) async throws(FilesystemError) -> ResolvedPath {
-    RecordedSpan.current?.notePathIfEnabled("\(name.fileReference.path)")
     let walk = WalkOptions(
       caller: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember)
     return try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedPath? in
-      // Replace keys from the top down: after a directory's key is replaced, the keys in its entries are compromised,
-      // too. These rounds are no retries, because each one replaces a key.
-      for _ in 0..<TreePath.byteCountMax {
-        let resolved = try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
-          try await self.attemptResolution(of: name.fileReference, walk)
-        }
-        guard let place = resolved, let compromised = self.firstEntryToRotate(at: place, keys) else { return resolved }
-        guard try await self.rotateKeyUnlessConflicting(compromised) else { return nil }
-      }
-      return nil
+      try await self.attemptResolution(of: name.fileReference, walk, rotating: keys)
     }
+  }
+
+  /// Resolves a path and replaces compromised keys on the way. Returns nil when another change has interfered.
+  private func attemptResolution(
+    of file: FileReference, _ walk: WalkOptions, rotating keys: PathKeysToRotate
+  ) async throws(FilesystemError) -> ResolvedPath? {
+    RecordedSpan.current?.notePathIfEnabled("\(file.path)")
+    // Replace keys from the top down: after a directory's key is replaced, the keys in its entries are compromised,
+    // too. These rounds are no retries, because each one replaces a key.
+    for _ in 0..<TreePath.byteCountMax {
+      let resolved = try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
+        try await self.attemptResolution(of: file, walk)
+      }
+      guard let place = resolved, let compromised = self.firstEntryToRotate(at: place, keys) else { return resolved }
+      guard try await self.rotateKeyUnlessConflicting(compromised) else { return nil }
+    }
+    return nil
   }
 
   /// Which compromised keys to replace before a path is used.
@@ -384,31 +391,38 @@ extension Filesystem {
       0..<content.size, of: content, tree: &known.tree, key: state.key, version: known.record.version)
   }
 
+  /// An existing file at a resolved path, with its record.
+  typealias ResolvedFile = (place: ResolvedPath, state: InodeState, known: InodeState.VerifiedVersion, isStale: Bool)
+
   /// Resolves an existing file and reads its record. Throws `notFound` or, to hide that, `permissionDenied`.
   func resolveExistingFile(
     _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
     rotating keys: PathKeysToRotate = .none
-  ) async throws(FilesystemError) -> (
-    place: ResolvedPath, state: InodeState, known: InodeState.VerifiedVersion, isStale: Bool
-  ) {
-    try await self.retryingPathLookup {
-      () throws(FilesystemError) -> (
-        place: ResolvedPath, state: InodeState, known: InodeState.VerifiedVersion, isStale: Bool
-      )? in
-      let place = try await self.resolvedPath(
-        of: path, for: caller, follow: follow, needsMember: needsMember, rotating: keys)
-      guard let found = place.found else { throw .notFound }
-      if place.nameWithinHome?.isInTrash ?? false {
-        try await self.requireAccessToPresentFile(ofVersionAt: place, for: caller)
-      }
-      if let (known, isStale) = try await self.newestVersionOrStaleHome(found.state) {
-        return (place, found.state, known, isStale)
-      }
-      if let parent = place.parentWithinHome, let entry = found.entry {
-        try await self.requireEntryRemoved(entry, from: parent)
-      }
-      return nil
+  ) async throws(FilesystemError) -> ResolvedFile {
+    try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedFile? in
+      try await self.attemptFileLookup(path, for: caller, follow: follow, needsMember: needsMember, rotating: keys)
     }
+  }
+
+  /// One attempt of `resolveExistingFile`, for the body of ``retryingPathLookup(_:)``. Returns nil when the path must
+  /// be resolved again.
+  func attemptFileLookup(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
+    rotating keys: PathKeysToRotate = .none
+  ) async throws(FilesystemError) -> ResolvedFile? {
+    let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember)
+    guard let place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
+    guard let found = place.found else { throw .notFound }
+    if place.nameWithinHome?.isInTrash ?? false {
+      try await self.requireAccessToPresentFile(ofVersionAt: place, for: caller)
+    }
+    if let (known, isStale) = try await self.newestVersionOrStaleHome(found.state) {
+      return (place, found.state, known, isStale)
+    }
+    if let parent = place.parentWithinHome, let entry = found.entry {
+      try await self.requireEntryRemoved(entry, from: parent)
+    }
+    return nil
   }
 
   /// Runs `body`. Returns nil if it throws `notFound` because one of the inodes in `states` was removed.

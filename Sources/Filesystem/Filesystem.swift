@@ -216,12 +216,20 @@ package final class Filesystem: Sendable {
 
   /// The newest version of a directory, with its entries; nil when the directory was removed.
   func newestDirectory(_ state: InodeState) async throws(FilesystemError) -> InodeState.VerifiedVersion? {
+    try await self.readingNewestDirectory(state) { known throws(FilesystemError) in known }
+  }
+
+  /// Runs `read` with the newest version of a directory; nil when the directory was removed.
+  ///
+  /// Begins again after a conflict: the directory can change between reading its record and its sectors.
+  func readingNewestDirectory<Value>(
+    _ state: InodeState, _ read: (InodeState.VerifiedVersion) async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value? {
     guard state.type == .directory else { throw .notDirectory }
-    // The directory can change between reading its record and pinning that version.
-    return try await self.retryingConflicts { () throws(FilesystemError) -> InodeState.VerifiedVersion?? in
-      guard let known = try await self.newestVersion(state) else { return .some(nil) }
-      if known.directory != nil { return known }
-      return try await self.readEntries(of: state, known)
+    return try await self.retryingConflicts { () throws(FilesystemError) -> Value?? in
+      guard var known = try await self.newestVersion(state) else { return .some(nil) }
+      if known.directory == nil { known = try await self.readEntries(of: state, known) }
+      return .some(.some(try await read(known)))
     }
   }
 

@@ -28,8 +28,10 @@ extension Filesystem {
     _ = try request.writingPrincipal()
     try ExtendedAttributes.check(name)
     return try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      let (place, inode, known, _) = try await self.resolveExistingFile(
-        path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
+      guard
+        let (place, inode, known, _) = try await self.attemptFileLookup(
+          path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
+      else { return nil }
       try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
       return try await self.attemptExtendedAttributeChange(change, of: name, in: known.record, inode, request)
     }

@@ -24,8 +24,10 @@ extension Filesystem {
       recipient = (principal, key)
     }
     return try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      let (place, state, known, _) = try await self.resolveExistingFile(
-        path, for: request.caller, follow: true, needsMember: true)
+      guard
+        let (place, state, known, _) = try await self.attemptFileLookup(
+          path, for: request.caller, follow: true, needsMember: true)
+      else { return nil }
       try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
       guard state.type != .credential else { throw .wrongType }
       // A directory's key also opens other owners' files below, so only the owner of the root directory may share it.
@@ -57,8 +59,10 @@ extension Filesystem {
     let writer = try request.writingPrincipal()
     _ = try await self.requireMember()
     return try await self.retryingPathLookup { () throws(FilesystemError) -> (info: FileInfo, task: TaskProgress?)? in
-      let (place, state, known, _) = try await self.resolveExistingFile(
-        path, for: request.caller, follow: true, needsMember: true)
+      guard
+        let (place, state, known, _) = try await self.attemptFileLookup(
+          path, for: request.caller, follow: true, needsMember: true)
+      else { return nil }
       try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
       guard state.type != .credential else { throw .wrongType }
       if case .principal(let principal) = subject, state.type == .file {
@@ -328,8 +332,10 @@ extension Filesystem {
     }
   ) async throws(FilesystemError) -> FileInfo {
     try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      let (place, state, _, _) = try await self.resolveExistingFile(
-        path, for: request.caller, follow: true, needsMember: true, rotating: .ofDirectories)
+      guard
+        let (place, state, _, _) = try await self.attemptFileLookup(
+          path, for: request.caller, follow: true, needsMember: true, rotating: .ofDirectories)
+      else { return nil }
       guard state.fileID == file else { throw .contended }
       let drawn: Void? = try await self.nilIfRemoved([state]) { () throws(FilesystemError) in
         try await self.beginKeyEpoch(

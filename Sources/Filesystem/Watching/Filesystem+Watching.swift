@@ -89,8 +89,10 @@ extension Filesystem {
   ) async throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion) {
     try await self.retryingPathLookup {
       () throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion)? in
-      let (place, state, known, _) = try await self.resolveExistingFile(
-        path, for: caller, follow: true, needsMember: true)
+      guard
+        let (place, state, known, _) = try await self.attemptFileLookup(
+          path, for: caller, follow: true, needsMember: true)
+      else { return nil }
       // Check permission before revealing whether this is a directory.
       try self.requirePermission(.read, of: known.record, at: place, for: caller)
       try await self.redirectIfServedElsewhere(
