@@ -3,7 +3,7 @@
 internal import Sectors
 
 // All retries of the filesystem service. Each cause is retried where the data is known that must be read again. The
-// retries of one operation share a `RetryBudget`.
+// retries of one operation share a `RetryBudget`. Only the waits for locks are limited by time alone.
 extension Filesystem {
   /// Runs `body`, and runs it again while it returns nil, because another change has interfered.
   ///
@@ -82,6 +82,57 @@ extension Filesystem {
     }
   }
 
+  /// Runs `body`, a commit, and runs it again while it exceeds a limit on space and `makeRoom` returns true.
+  ///
+  /// Retry here, because some callers do not retry, such as a long upload.
+  func retryingOverQuota<Value>(
+    _ body: () async throws(FilesystemError) -> Value, makeRoom: (ExceededQuota) async -> Bool
+  ) async throws(FilesystemError) -> Value {
+    try await RetryBudget.share { budget async throws(FilesystemError) in
+      try await Self.repeating(body) { error in
+        guard case .sector(.quotaExceeded(let refused)) = error, await makeRoom(refused) else { return false }
+        return await budget.beginRetry()
+      }
+    }
+  }
+
+  /// Runs `body`, a read that needs the leader, and runs it again until an election has ended, if this task waits for
+  /// elections.
+  ///
+  /// The whole wait takes one retry from the budget. If each poll took one, an election would leave none for conflicts.
+  static func retryingDuringElection<Value>(
+    _ body: () async throws(SectorError) -> Value
+  ) async throws(SectorError) -> Value {
+    var pauses = RetryPauses.duringElection
+    var hasTakenRetry = false
+    let start = ContinuousClock.now
+    return try await Self.repeating(body) { error in
+      guard case .notLeader = error, WriteForwardingVolume.waitsForLeader,
+        let pause = pauses.next(elapsed: .now - start)
+      else { return false }
+      defer { hasTakenRetry = true }
+      if !hasTakenRetry, let budget = RetryBudget.current { return await budget.beginRetry(after: pause) }
+      return (try? await Task.sleep(for: pause)) != nil
+    }
+  }
+
+  /// Runs `body`, and runs it again while it throws an error that `isLocked` accepts. Throws the last error.
+  ///
+  /// This takes nothing from the budget: the caller has asked to wait for a certain time.
+  ///
+  /// - Parameter now: the clock for the timeout of `pauses`.
+  static func waitingForLocks<Value, Failure: Error>(
+    with pauses: RetryPauses, now: () -> ContinuousClock.Instant = { .now }, _ body: () async throws(Failure) -> Value,
+    while isLocked: (Failure) -> Bool
+  ) async throws(Failure) -> Value {
+    var pauses = pauses
+    let start = now()
+    return try await Self.repeating(body) { error in
+      guard isLocked(error), let pause = pauses.next(elapsed: now() - start) else { return false }
+      return (try? await Task.sleep(for: pause)) != nil
+    }
+  }
+
   /// Runs `body` again after growing pauses while it throws an error that `isTemporary` accepts. Throws the last error.
   private static func retrying<Value>(
     with pauses: RetryPauses, _ body: () async throws(FilesystemError) -> Value,
@@ -90,18 +141,27 @@ extension Filesystem {
     try await RetryBudget.share { budget async throws(FilesystemError) in
       var pauses = pauses
       let start = ContinuousClock.now
-      while true {
-        do throws(FilesystemError) { return try await body() } catch {
-          guard isTemporary(error), let pause = pauses.next(elapsed: .now - start),
-            await budget.beginRetry(after: pause)
-          else { throw error }
-        }
+      return try await Self.repeating(body) { error in
+        guard isTemporary(error), let pause = pauses.next(elapsed: .now - start) else { return false }
+        return await budget.beginRetry(after: pause)
+      }
+    }
+  }
+
+  /// Runs `body` until it succeeds, or until `prepareRetry` returns false for its error. Throws that error.
+  private static func repeating<Value, Failure: Error>(
+    _ body: () async throws(Failure) -> Value, while prepareRetry: (Failure) async -> Bool
+  ) async throws(Failure) -> Value {
+    while true {
+      do throws(Failure) { return try await body() } catch {
+        guard await prepareRetry(error) else { throw error }
       }
     }
   }
 }
 
-/// The pauses between attempts that wait for another process. Each one is twice as long as the one before.
+/// The pauses between attempts that wait for another process. Each one is twice as long as the one before, up to
+/// a limit.
 struct RetryPauses: Sendable {
   private var pause: Duration
   private let longestPause: Duration
@@ -114,6 +174,20 @@ struct RetryPauses: Sendable {
   /// For pieces of uploads: at most 8 attempts, so that a process has about ten seconds to restart.
   static let whileUnreachable = RetryPauses(
     pause: .milliseconds(250), longestPause: .seconds(2), timeout: .seconds(10))
+
+  /// For reads. An election takes less than a second. If it takes longer, this process or most of its cluster is
+  /// disconnected.
+  static let duringElection = RetryPauses(
+    pause: .milliseconds(10), longestPause: .milliseconds(10), timeout: .seconds(3))
+
+  /// For retiring a frozen cluster, which must wait until its locks have expired: their lease, plus some time to retry.
+  static let untilLocksExpire = RetryPauses(
+    pause: .milliseconds(200), longestPause: .milliseconds(200), timeout: LockLimits.lease + .seconds(5))
+
+  /// For a caller that waits for a conflicting lock to be released.
+  static func whileLocked(timeout: Duration) -> RetryPauses {
+    RetryPauses(pause: .milliseconds(10), longestPause: .milliseconds(160), timeout: timeout)
+  }
 
   /// The next pause; nil if the next attempt would begin after the timeout.
   ///

@@ -485,18 +485,13 @@ package final class Filesystem: Sendable {
       throw error
     }
     let final = edit
-    return try await RetryBudget.share { budget throws(FilesystemError) in
-      while true {
-        do throws(FilesystemError) { return try await self.commit(prepared, of: final) } catch {
-          // The trash of this cluster cannot make room in another one.
-          guard case .sector(.quotaExceeded(let refused)) = error,
-            (prepared.commit.records.first?.fileID ?? prepared.commit.removals.first)?.generation
-              == self.sectors.generation,
-            await self.makeRoom(for: refused), await budget.beginRetry()
-          else { throw error }
-          // Try again here, because some callers do not, such as a long upload.
-        }
-      }
+    return try await self.retryingOverQuota { () async throws(FilesystemError) in
+      try await self.commit(prepared, of: final)
+    } makeRoom: { refused in
+      // The trash of this cluster cannot make room in another one.
+      let file = prepared.commit.records.first?.fileID ?? prepared.commit.removals.first
+      guard file?.generation == self.sectors.generation else { return false }
+      return await self.makeRoom(for: refused)
     }
   }
 
@@ -573,7 +568,7 @@ package final class Filesystem: Sendable {
   func waitUntilCurrent() async throws(FilesystemError) {
     guard let member else { return }
     do {
-      try await WriteForwardingVolume.retryingDuringElection { () async throws(SectorError) in
+      try await Self.retryingDuringElection { () async throws(SectorError) in
         try await member.waitUntilCurrent()
       }
     } catch {

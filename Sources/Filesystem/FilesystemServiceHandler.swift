@@ -177,7 +177,9 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_ListTasksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListTasksResponse {
     let path = request.path.isEmpty ? TreePath.root : try TreePath(request: request.path)
-    let tasks = try await self.filesystem.tasks(at: path, for: self.caller(context))
+    let tasks = try await RetryBudget.begin { () async throws(FilesystemError) in
+      try await self.filesystem.tasks(at: path, for: self.caller(context))
+    }
     return .with { $0.tasks = tasks.map(\.message) }
   }
 

@@ -130,6 +130,89 @@ struct RetryBudgetTests {
     #expect(attemptCount(.seconds(20)) == 1)
   }
 
+  /// Uses up the budget of the present operation, and returns the number of retries that were left.
+  private static func takeRemainingRetries() async -> Int {
+    var count = 0
+    while await RetryBudget.current?.beginRetry() ?? false { count += 1 }
+    return count
+  }
+
+  /// Reads for a plain client while the first attempts find no leader. Returns the number of attempts.
+  private static func readDuringElection(refusalCount: Int) async throws(SectorError) -> Int {
+    var attemptCount = 0
+    return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+      () async throws(SectorError) -> Int in
+      try await Filesystem.retryingDuringElection { () async throws(SectorError) -> Int in
+        attemptCount += 1
+        guard attemptCount > refusalCount else { throw .notLeader(nil) }
+        return attemptCount
+      }
+    }
+  }
+
+  @Test("A wait for an election takes one retry, however often it polls", arguments: [0, 1, 2])
+  func election(refusalCount: Int) async throws {
+    let (attemptCount, remaining) = try await RetryBudget.begin(retriesMax: 3) {
+      () async throws(SectorError) -> (Int, Int) in
+      let attemptCount = try await Self.readDuringElection(refusalCount: refusalCount)
+      return (attemptCount, await Self.takeRemainingRetries())
+    }
+    #expect(attemptCount == 1 + refusalCount)
+    #expect(remaining == (refusalCount == 0 ? 3 : 2))
+  }
+
+  @Test("An operation without retries left does not wait for an election")
+  func electionWithoutRetries() async {
+    await #expect(throws: SectorError.notLeader(nil)) {
+      try await RetryBudget.begin(retriesMax: 0) { () async throws(SectorError) -> Int in
+        try await Self.readDuringElection(refusalCount: 1)
+      }
+    }
+  }
+
+  @Test("A commit over a limit on space is retried while room is made and retries are left", arguments: [true, false])
+  func quota(makesRoom: Bool) async throws {
+    try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
+      let quota = ExceededQuota(path: "/", directory: nil, isForOwner: false, limit: 2, growth: 1)
+      let refusal = FilesystemError.sector(.quotaExceeded(quota))
+      var attemptCount = 0
+      do throws(FilesystemError) {
+        try await RetryBudget.begin(retriesMax: 3) { () async throws(FilesystemError) in
+          try await filesystem.retryingOverQuota { () async throws(FilesystemError) -> Void in
+            attemptCount += 1
+            throw refusal
+          } makeRoom: { refused in
+            refused == quota && makesRoom
+          }
+        }
+        Issue.record("The commit succeeded.")
+      } catch {
+        #expect(error == refusal)
+      }
+      #expect(attemptCount == (makesRoom ? 4 : 1))
+    }
+  }
+
+  @Test("A wait for a lock ends at its timeout, and takes no retries")
+  func lockWait() async {
+    let start = ContinuousClock.now
+    var attemptCount = 0
+    let remaining = await RetryBudget.begin(retriesMax: 1) { () async -> Int in
+      // Each attempt takes a second.
+      try? await Filesystem.waitingForLocks(
+        with: .whileLocked(timeout: .seconds(4)), now: { start + .seconds(attemptCount) }
+      ) { () async throws(SectorError) -> Void in
+        attemptCount += 1
+        throw .busy
+      } while: { error in
+        error == .busy
+      }
+      return await Self.takeRemainingRetries()
+    }
+    #expect(attemptCount == 4)
+    #expect(remaining == 1)
+  }
+
   @Test("Work that outlives its operation does not use the operation's budget")
   func backgroundWork() async {
     let (operation, end) = AsyncStream.makeStream(of: Void.self)

@@ -292,18 +292,12 @@ extension Filesystem {
       "\(pass.copiesMissingReadcaps.count) files or directories lost some readcaps, as their holders' keys are unknown"
   }
 
-  /// The longest time for which `retire(_:)` waits until locks have expired: their lease, plus some time to retry.
-  private static let lockExpiryTimeout = LockLimits.lease + .seconds(5)
-
   /// Retires a frozen generation once all locks there have expired.
   private func retire(_ volume: any Volume) async throws(SectorError) {
-    let deadline = ContinuousClock.now + Self.lockExpiryTimeout
-    while true {
-      do throws(SectorError) { return try await volume.setFreeze(.retired, by: self.identity) } catch {
-        guard case .busy = error, .now < deadline, (try? await Task.sleep(for: .milliseconds(200))) != nil else {
-          throw error
-        }
-      }
+    try await Self.waitingForLocks(with: .untilLocksExpire) { () async throws(SectorError) in
+      try await volume.setFreeze(.retired, by: self.identity)
+    } while: { error in
+      if case .busy = error { true } else { false }
     }
   }
 

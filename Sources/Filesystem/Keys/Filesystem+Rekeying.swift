@@ -31,7 +31,8 @@ extension Filesystem {
       guard run.skippedNoChangingFile else { throw .contended }
     }
     let withdrawn = run.problem
-    // Repeat for files that were changing during a round.
+    // Repeat for files that were changing during a round. The rounds share no `RetryBudget`, because a tree can have
+    // any number of files, and each may need retries.
     for _ in 0..<Self.rekeyRoundsMax {
       run.beginRound()
       progress.set(step: "making new keys")

@@ -610,27 +610,21 @@ package final class OpenFiles: Sendable {
     _ address: String, _ kind: LockKind?, _ range: Range<UInt64>, within patience: Duration,
     after former: LockHolder? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> Locked {
-    let deadline = self.now() + min(patience, OpenFileLimits.lockWaitMax)
-    var pause = Duration.milliseconds(10)
+    let pauses = RetryPauses.whileLocked(timeout: min(patience, OpenFileLimits.lockWaitMax))
     var isFirst = true
-    while true {
+    return try await Filesystem.waitingForLocks(with: pauses, now: self.now) { () async throws(FilesystemError) in
       // The caller may have gone while this waits, so only the first round extends the lease.
       let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
       isFirst = false
-      do throws(FilesystemError) {
-        let lock = OpenFileLockRequest(kind: kind, range: range, queues: patience > .zero, formerHolder: former)
-        let wereLost = try await Self.ask(entry.actor, lock, as: OpenFileActorMessage.lock)
-        let now = self.now()
-        // Other locks of this file may have been lost.
-        let token = kind == nil ? 0 : (try entry.file.heldLock(at: now))?.token ?? 0
-        return Locked(
-          token: token, lease: entry.file.lease(at: now)?.lease ?? .zero, wereLost: wereLost,
-          holder: entry.file.holder)
-      } catch {
-        guard case .sector(.locked) = error, self.now() + pause < deadline else { throw error }
-        guard (try? await Task.sleep(for: pause)) != nil else { throw error }
-        pause = min(pause * 2, .milliseconds(160))
-      }
+      let lock = OpenFileLockRequest(kind: kind, range: range, queues: patience > .zero, formerHolder: former)
+      let wereLost = try await Self.ask(entry.actor, lock, as: OpenFileActorMessage.lock)
+      let now = self.now()
+      // Other locks of this file may have been lost.
+      let token = kind == nil ? 0 : (try entry.file.heldLock(at: now))?.token ?? 0
+      return Locked(
+        token: token, lease: entry.file.lease(at: now)?.lease ?? .zero, wereLost: wereLost, holder: entry.file.holder)
+    } while: { error in
+      if case .sector(.locked) = error { true } else { false }
     }
   }
 

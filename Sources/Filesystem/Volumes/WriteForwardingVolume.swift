@@ -19,10 +19,7 @@ struct WriteForwardingVolume: Volume {
   /// Whether this task forwards changes to the leader: see `VolumeTable.volume(of:)`.
   @TaskLocal static var forwardsToLeader = false
   /// Whether this task's reads wait for the end of an election, because the client knows no other process to ask.
-  @TaskLocal private static var waitsForLeader = false
-  /// An election takes less than a second. If it takes longer, this process or most of its cluster is disconnected.
-  private static let electionWaitMax = Duration.seconds(3)
-  private static let electionPause = Duration.milliseconds(10)
+  @TaskLocal static var waitsForLeader = false
 
   /// Runs `body`, and forwards its changes to the leader.
   ///
@@ -37,20 +34,6 @@ struct WriteForwardingVolume: Volume {
     return try await Self.$forwardsToLeader.withValue(true) {
       await Self.$waitsForLeader.withValue(waits) { await runBody() }
     }.get()
-  }
-
-  /// Retries a read that needs the leader during an election, if this task waits for elections.
-  static func retryingDuringElection<Value>(
-    _ body: () async throws(SectorError) -> Value
-  ) async throws(SectorError) -> Value {
-    let end = ContinuousClock.now + Self.electionWaitMax
-    while true {
-      do throws(SectorError) { return try await body() } catch {
-        guard Self.waitsForLeader, case .notLeader = error, .now < end,
-          (try? await Task.sleep(for: Self.electionPause)) != nil
-        else { throw error }
-      }
-    }
   }
 
   let own: any Volume
@@ -199,7 +182,7 @@ struct WriteForwardingVolume: Volume {
   // MARK: Local operations
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
-    try await Self.retryingDuringElection { () async throws(SectorError) in try await self.own.record(file) }
+    try await Filesystem.retryingDuringElection { () async throws(SectorError) in try await self.own.record(file) }
   }
   func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try await self.own.possiblyStaleRecord(file)
@@ -214,12 +197,12 @@ struct WriteForwardingVolume: Volume {
     try await self.own.pinFile(file, version: version)
   }
   func result(of operation: OperationID, by principal: TreePath) async throws(SectorError) -> [UInt8]? {
-    try await Self.retryingDuringElection { () async throws(SectorError) in
+    try await Filesystem.retryingDuringElection { () async throws(SectorError) in
       try await self.own.result(of: operation, by: principal)
     }
   }
   func holdsCredentials(atOrBelow directory: FileID) async throws(SectorError) -> Bool {
-    try await Self.retryingDuringElection { () async throws(SectorError) in
+    try await Filesystem.retryingDuringElection { () async throws(SectorError) in
       try await self.own.holdsCredentials(atOrBelow: directory)
     }
   }
