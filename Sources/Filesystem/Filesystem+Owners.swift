@@ -24,8 +24,8 @@ extension Filesystem {
     guard self.home.path.isRoot else {
       // Called only for its effect: it reads the records of the home and its ancestors if they are missing or stale.
       _ = try await self.ancestorsPermit(.execute, for: .anonymous)
-      guard let (home, ancestors) = self.ancestors.records, let root = ancestors.last else { throw .parentUnreachable }
-      return HomeAndRootOwners(home: home.attributes.part.rules.owner, root: root.attributes.part.rules.owner)
+      guard let owners = self.ancestors.owners else { throw .parentUnreachable }
+      return owners
     }
     let record: InodeRecord?
     do {

@@ -26,7 +26,8 @@ package final class Filesystem: Sendable {
   package let home: FilesystemHome
   let volumes: VolumeTable
   let remoteLookups: RemoteLookups
-  let ancestors = AncestorCache()
+  /// Empty when the home is the root directory.
+  package let ancestors: AncestorCache
   /// Bytes of file content sent to callers.
   let contentBytesSent = Atomic<UInt64>(0)
   package var contentByteCountSent: UInt64 { self.contentBytesSent.load(ordering: .relaxed) }
@@ -109,6 +110,7 @@ package final class Filesystem: Sendable {
     self.member = member
     self.volumes = VolumeTable(own: sectors, others: volumes)
     self.remoteLookups = neighbours
+    self.ancestors = AncestorCache(home: home?.fileID ?? .rootDirectory, volumes: self.volumes)
     self.content = FileContentIO(volumes: self.volumes, workers: CryptoThreadPool(pool: pool))
     self.signer = RecordSigner(key: keys.signing, chainDigest: identity.chainDigest, cache: signatures)
     self.agreementKey = keys.agreement

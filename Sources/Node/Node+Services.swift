@@ -117,7 +117,7 @@ extension Node {
   private func parentClusterServices(
     _ member: MemberComponents, _ parent: ParentCluster, _ server: NodeServer
   ) -> [any ServiceLifecycle.Service] {
-    guard let records = server.components.clients?.discovery.ancestorRecords else { return [] }
+    guard let ancestors = member.ancestors else { return [] }
     let (context, network) = (server.context, server.context.network)
     return [
       MemberCredentialSync(
@@ -128,7 +128,7 @@ extension Node {
         replica: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
         logger: self.logger),
       ParentWatch(
-        parent: parent, cluster: member.sectors, filesystem: member.filesystem, records: records,
+        parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
         processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),
         identity: context.identity),
     ]

@@ -63,6 +63,8 @@ extension Node {
     /// its directory.
     let filesystem: Filesystem?
     let parent: ParentCluster?
+    /// The records of the home and the directories above it; nil in the root's cluster.
+    let ancestors: AncestorCache?
     let connections: MemberConnections
     let incarnations: IncarnationGuard
     let dialer: Dialer
@@ -107,12 +109,14 @@ extension Node {
     }
     context.network.knownProcesses.credentials = sectors.credentials
     let filesystem = try await self.makeFilesystem(sectors, context)
+    let ancestors = await self.ancestorCache(sectors, filesystem, context)
     return MemberComponents(
       store: store, storage: storage, sectors: sectors,
       sectorHandler: SectorServiceHandler(
         sectors, traces: self.traces, watch: self.makeSessionOperationObserver(context.metrics)),
       filesystem: filesystem,
-      parent: context.parent, connections: connections, incarnations: incarnations, dialer: dialer, inbox: inbox,
+      parent: context.parent, ancestors: ancestors, connections: connections, incarnations: incarnations,
+      dialer: dialer, inbox: inbox,
       scrub: self.scrubKeeper(sectors, healer, dialer, storage, context.end),
       ownAddresses: try self.presentAndFormerAddresses(identity, sectors))
   }
@@ -149,8 +153,9 @@ extension Node {
         parent: { parent.flatMap { network.knownProcesses.redirection(to: $0) } },
         agreementKey: { await network.knownProcesses.agreementKey(of: $0, sectors.verifier) }),
       now: WallClock.nanoseconds)
-    if let home = context.home, let record = await self.parentCache(of: home, context).restore(to: filesystem) {
-      sectors.noteHomeAttributes(record.attributes.part)
+    if let home = context.home {
+      await self.parentCache(of: home, context).restore(to: filesystem)
+      sectors.noteHomeAttributes(from: filesystem.ancestors)
     }
     // Other filesystem services may still be running uploads. So remove unfinished ones only if the cluster has no
     // other service. Gateways and processes of directories below may write to this cluster, too.
@@ -164,6 +169,24 @@ extension Node {
       }
     }
     return filesystem
+  }
+
+  /// Returns the filesystem service's cache of the directories above, or makes and restores one if the member has no
+  /// such service. Lends the cache to the sector service. Returns nil in the root's cluster.
+  private func ancestorCache(
+    _ sectors: SectorCluster, _ filesystem: Filesystem?, _ context: NodeContext
+  ) async -> AncestorCache? {
+    guard let home = context.home else { return nil }
+    let ancestors =
+      filesystem?.ancestors
+      ?? AncestorCache(home: home.directory, below: home.ancestors, member: sectors, volumes: context.network.volumes)
+    if filesystem == nil, let copies = await self.parentCache(of: home, context).read() {
+      ancestors.restore(copies.homeAndAncestorRecords)
+      sectors.noteHomeAttributes(from: ancestors)
+    }
+    // The reference is weak, because the cache refers to the cluster.
+    sectors.provideAncestorAttributes { [weak ancestors] in await ancestors?.directoryAttributes() }
+    return ancestors
   }
 
   func dialer(_ context: NodeContext) throws -> Dialer {
@@ -210,7 +233,8 @@ extension Node {
     let (identity, sectors) = (context.identity, parts.sectors)
     let addresses = self.configuration.advertise ?? identity.file.addresses
     return self.clientFacingComponents(
-      context, NodeDiscovery(sectors, parts.filesystem, context.network, parent: parts.parent),
+      context,
+      NodeDiscovery(sectors, parts.filesystem, context.network, parent: parts.parent, ancestors: parts.ancestors),
       parts.filesystem, sectors: SectorServiceHandler(sectors, traces: self.traces),
       needs: ConnectionPriorities(sectors, parts.filesystem),
       // Other clusters store the credential files of remote principals.

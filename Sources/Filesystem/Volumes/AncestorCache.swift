@@ -1,13 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
+package import Inodes
+package import Sectors
 private import Synchronization
 package import Trust
 
-/// Copies of the records of the home and all directories above it, for checking permissions. Changes to these
-/// directories take effect here within two seconds. While the clusters above cannot be reached, the present copies stay
-/// in use, even after a restart (see ``PersistedAncestors``).
-final class AncestorCache: Sendable {
+/// Copies of the records of the home and all directories above it, for checking permissions and finding their owners.
+/// Changes to these directories take effect here within two seconds. While the clusters above cannot be reached, the
+/// present copies stay in use, even after a restart (see ``PersistedAncestors``).
+///
+/// A process has one such cache. Its filesystem service owns it, and the other services borrow it. A member without a
+/// filesystem service makes its own.
+package final class AncestorCache: Sendable {
+  /// Reads the verified records, from the home's to the root directory's.
+  typealias Read = @Sendable () async throws(FilesystemError) -> [InodeRecord]
+
   /// The home's record and sealed content.
   struct HomeCopy: Sendable {
     let home: InodeRecord
@@ -23,8 +30,8 @@ final class AncestorCache: Sendable {
   }
 
   private struct State {
-    /// The records of the home, and from its parent up to the root directory; nil before they were read.
-    var records: (home: InodeRecord, ancestors: [InodeRecord])?
+    /// From the home up to the root directory; empty before they were read.
+    var records: [InodeRecord] = []
     /// The home with its content; nil before the content was read, and when it is too large.
     var copy: HomeCopy?
     /// The last computed versions; see `homeEntryLinkVersions(in:)`.
@@ -32,29 +39,61 @@ final class AncestorCache: Sendable {
     /// The time of the last successful read; nil for records that were restored from the disk.
     var lastReadTime: ContinuousClock.Instant?
     var lastUseTime: ContinuousClock.Instant?
-    /// The time of the last failed read.
+    /// The time of the last failed read; nil after a successful one.
     var lastFailureTime: ContinuousClock.Instant?
+    var runningReadCount = 0
   }
 
   /// The age at which the records must be read again. If that fails, the present ones stay in use.
   private static let ageMax = Duration.seconds(2)
-  /// How long to fail immediately after a failed read, when there are no records.
+  /// The time after a failed read in which no caller waits for another read, even if there are no records.
   private static let failFastDuration = Duration.seconds(5)
-  /// The time after a failed read in which callers use the present records without waiting for another read. Background
-  /// reads are more frequent.
+  /// The time after a failed read in which the filesystem service uses the present records without waiting for another
+  /// read. Background reads are more frequent.
   private static let staleUseDurationAfterFailure = Duration.seconds(30)
-  /// How long to keep the records fresh after their last use.
+  /// How long to keep the records fresh after the filesystem service last used them.
   private static let refreshDurationAfterUse = Duration.seconds(5)
 
+  private let read: Read
+  private let now: @Sendable () -> ContinuousClock.Instant
   private let state = Mutex(State())
   fileprivate let refreshQueue = BatchingQueue<Never, Never>(batchCountMax: 1)
 
-  /// The record of the home.
-  var home: InodeRecord? { self.state.withLock { $0.records?.home } }
-  /// The records of all directories above the home.
-  var ancestorRecords: [InodeRecord]? { self.state.withLock { $0.records?.ancestors } }
+  init(now: @escaping @Sendable () -> ContinuousClock.Instant = { .now }, read: @escaping Read) {
+    self.read = read
+    self.now = now
+  }
 
-  var records: (home: InodeRecord, ancestors: [InodeRecord])? { self.state.withLock { $0.records } }
+  convenience init(home: FileID, volumes: VolumeTable) {
+    self.init { () async throws(FilesystemError) in try await Self.readRecords(from: home, in: volumes) }
+  }
+
+  /// Makes the cache of a member without a filesystem service.
+  ///
+  /// - Parameter clusters: the clusters above the home.
+  package convenience init(
+    home: FileID, below clusters: [FilesystemHome.Cluster], member: SectorCluster, volumes: any RemoteVolumeSource
+  ) {
+    let table = VolumeTable(own: member, others: volumes)
+    for cluster in clusters { table.note(cluster.generation, serving: cluster.path, cluster.fileID) }
+    self.init(home: home, volumes: table)
+  }
+
+  /// The present copies, from the home up to the root directory; empty when there are none.
+  package var records: [InodeRecord] { self.state.withLock { $0.records } }
+  /// The record of the home.
+  var home: InodeRecord? { self.state.withLock { $0.records.first } }
+  /// The records of all directories above the home, its parent's first.
+  var ancestorRecords: ArraySlice<InodeRecord>? {
+    self.state.withLock { $0.records.isEmpty ? nil : $0.records.dropFirst() }
+  }
+
+  /// The owners according to the present copies.
+  var owners: HomeAndRootOwners? {
+    let records = self.records
+    guard let home = records.first, let root = records.last else { return nil }
+    return HomeAndRootOwners(home: home.attributes.part.rules.owner, root: root.attributes.part.rules.owner)
+  }
 
   var homeWithContent: HomeCopy? {
     get { self.state.withLock { $0.copy } }
@@ -66,29 +105,105 @@ final class AncestorCache: Sendable {
     set { self.state.withLock { $0.links = newValue } }
   }
 
-  func note(home: InodeRecord, ancestors: [InodeRecord]) {
+  /// Restores the verified records of an earlier run of this process, unless newer ones were read already.
+  package func restore(_ records: [InodeRecord]) {
     self.state.withLock { state in
-      state.records = (home, ancestors)
-      state.lastReadTime = .now
-      state.lastFailureTime = nil
+      if state.records.isEmpty { state.records = records }
     }
   }
 
-  /// Restores the records from an earlier run of this process, unless newer ones were read already.
-  func restore(home: InodeRecord, ancestors: [InodeRecord]) {
-    self.state.withLock { state in
-      if state.records == nil { state.records = (home, ancestors) }
+  // MARK: Reading
+
+  /// Reads the records again. If that fails, the present copies stay, unless this process has lost the permission.
+  package func refresh() async throws(FilesystemError) {
+    self.state.withLock { $0.runningReadCount += 1 }
+    defer { self.state.withLock { $0.runningReadCount -= 1 } }
+    do throws(FilesystemError) {
+      let records = try await self.read()
+      let now = self.now()
+      self.state.withLock { state in
+        state.records = records
+        state.lastReadTime = now
+        state.lastFailureTime = nil
+      }
+    } catch {
+      // If a directory above was closed to this process, do not use old copies of its permissions.
+      if case .permissionDenied = error { self.forget() }
+      self.noteFailure()
+      throw error
     }
   }
 
-  func forget() {
+  private func forget() {
     self.state.withLock { state in
-      state.records = nil
+      state.records = []
       state.copy = nil
     }
   }
 
-  func noteFailure() { self.state.withLock { $0.lastFailureTime = .now } }
+  func noteFailure() {
+    let now = self.now()
+    self.state.withLock { $0.lastFailureTime = now }
+  }
+
+  /// Reads and verifies the records from the home up to the root directory.
+  ///
+  /// - Throws: `permissionDenied`, among other errors, when this process may not read one of them.
+  private static func readRecords(
+    from home: FileID, in volumes: VolumeTable
+  ) async throws(FilesystemError) -> [InodeRecord] {
+    var records: [InodeRecord] = []
+    var next = home
+    while true {
+      let volume = try await volumes.volume(of: next)
+      let record: InodeRecord?
+      do throws(SectorError) {
+        record = try await volume.record(next)
+        // The member's own data must be at least as new as this answer of another cluster.
+        ReadConfirmation.requireNewConfirmation()
+        if let record { try await volume.verify(record) }
+      } catch {
+        throw FilesystemError(error, sectorSize: volume.sectorSize)
+      }
+      guard let record else { throw .dataLoss(next, .missing) }
+      records.append(record)
+      if next == .rootDirectory { return records }
+      guard records.count <= TreePath.byteCountMax / 2 + 1 else { throw .loop }
+      guard let parent = record.links.part.parents.first else { throw .dataLoss(next, .record) }
+      next = parent
+    }
+  }
+
+  // MARK: Use by other services
+
+  /// Returns the owners, after updating copies that are too old.
+  ///
+  /// - Throws: `parentUnreachable` when there are no copies.
+  package func homeAndRootOwners() async throws(FilesystemError) -> HomeAndRootOwners {
+    if self.isRefreshDue { try? await self.refresh() }
+    guard let owners = self.owners else { throw .parentUnreachable }
+    return owners
+  }
+
+  /// Returns the attributes of the directories, the root directory first, after updating copies that are too old; nil
+  /// when there are none.
+  package func directoryAttributes() async -> [AttributesPart]? {
+    if self.isRefreshDue { try? await self.refresh() }
+    let records = self.records
+    return records.isEmpty ? nil : records.reversed().map(\.attributes.part)
+  }
+
+  private var isRefreshDue: Bool {
+    let now = self.now()
+    return self.state.withLock { state in
+      if let lastFailureTime = state.lastFailureTime, lastFailureTime + Self.failFastDuration > now { return false }
+      // Unlike the filesystem service, these callers use the present copies while a read is running.
+      if state.runningReadCount > 0, !state.records.isEmpty { return false }
+      return state.lastReadTime.map { $0 + Self.ageMax < now } ?? true
+    }
+  }
+
+  // MARK: Use by the filesystem service
 
   /// The state of the records when they are needed.
   enum Use: Sendable {
@@ -103,9 +218,9 @@ final class AncestorCache: Sendable {
   /// Records a use, and returns the state of the records.
   func use() -> Use {
     self.state.withLock { state in
-      let now = ContinuousClock.now
+      let now = self.now()
       state.lastUseTime = now
-      guard state.records != nil else {
+      guard !state.records.isEmpty else {
         return state.lastFailureTime.map { $0 + Self.failFastDuration > now } ?? false ? .unavailable : .mustBeRead
       }
       if let lastFailureTime = state.lastFailureTime {
@@ -117,7 +232,7 @@ final class AncestorCache: Sendable {
 
   /// Whether the records were used recently.
   var isInUse: Bool {
-    self.state.withLock { state in state.lastUseTime.map { $0 + Self.refreshDurationAfterUse > .now } ?? false }
+    self.state.withLock { state in state.lastUseTime.map { $0 + Self.refreshDurationAfterUse > self.now() } ?? false }
   }
 }
 
@@ -132,32 +247,7 @@ extension Filesystem {
 
   /// Reads the records of the home and of the directories above it again.
   package func refreshAncestors() async throws(FilesystemError) {
-    do throws(FilesystemError) { try await self.readAncestors() } catch {
-      // If a directory above was closed to this process, do not use old copies of its permissions.
-      if case .permissionDenied = error { self.ancestors.forget() }
-      self.ancestors.noteFailure()
-      throw error
-    }
-  }
-
-  /// Reads the records from the home up to the root directory.
-  ///
-  /// - Throws: `permissionDenied`, among other errors, when this process may not read one of them.
-  private func readAncestors() async throws(FilesystemError) {
-    var records: [InodeRecord] = []
-    var next = self.home.fileID
-    while next != .rootDirectory {
-      guard records.count <= TreePath.byteCountMax / 2 else { throw .loop }
-      guard let record = try await self.newestRecord(next) else { throw .dataLoss(next, .missing) }
-      try await self.verify(record)
-      records.append(record)
-      guard let parent = record.links.part.parents.first else { throw .dataLoss(next, .record) }
-      next = parent
-    }
-    guard let root = try await self.newestRecord(.rootDirectory) else { throw .dataLoss(.rootDirectory, .missing) }
-    try await self.verify(root)
-    guard let home = records.first else { return }
-    self.ancestors.note(home: home, ancestors: records.dropFirst() + [root])
+    if !self.home.path.isRoot { try await self.ancestors.refresh() }
   }
 
   /// Whether every directory above the home grants a permission, according to the cached records of these directories.

@@ -68,14 +68,15 @@ extension Filesystem {
   ///
   /// Call this regularly, from one task at a time.
   package func fetchAncestorsToPersist() async -> PersistedAncestors? {
-    guard let (home, ancestors) = self.ancestors.records else { return nil }
+    let records = self.ancestors.records
+    guard let home = records.first else { return nil }
     try? await self.cacheContent(of: home)
     guard let copy = self.ancestors.homeWithContent else {
-      return PersistedAncestors(records: [home] + ancestors, content: nil, links: [:])
+      return PersistedAncestors(records: records, content: nil, links: [:])
     }
     // The record and the content must be of the same version.
     return PersistedAncestors(
-      records: [copy.home] + ancestors, content: copy.content, links: self.homeEntryLinkVersions(in: copy))
+      records: [copy.home] + records.dropFirst(), content: copy.content, links: self.homeEntryLinkVersions(in: copy))
   }
 
   /// Updates the copy of the home's content to match a record.
@@ -158,7 +159,7 @@ extension Filesystem {
     for (record, parent) in zip(copies.homeAndAncestorRecords, copies.homeAndAncestorRecords.dropFirst()) {
       guard record.links.part.parents.first == parent.fileID else { throw .dataLoss(record.fileID, .record) }
     }
-    self.ancestors.restore(home: home, ancestors: Array(copies.homeAndAncestorRecords.dropFirst()))
+    self.ancestors.restore(copies.homeAndAncestorRecords)
     guard let content = copies.homeContent else { return }
     let copy = AncestorCache.HomeCopy(home: home, content: content)
     let known = try self.decryptHome(copy)

@@ -17,15 +17,9 @@ struct ParentCache: Sendable {
   let logger: Logger
 
   /// Passes the copies of an earlier run to a filesystem service, if they verify.
-  ///
-  /// - Returns: the home's record; nil when there are no copies.
-  func restore(to filesystem: Filesystem) async -> InodeRecord? {
-    guard let copies = await self.read() else { return nil }
-    do { try filesystem.restore(copies) } catch {
-      self.warn("\(error)")
-      return nil
-    }
-    return copies.homeAndAncestorRecords.first
+  func restore(to filesystem: Filesystem) async {
+    guard let copies = await self.read() else { return }
+    do { try filesystem.restore(copies) } catch { self.warn("\(error)") }
   }
 
   /// The copies of an earlier run; nil when there are none, or they do not verify.

@@ -42,24 +42,6 @@ struct ParentCluster: Sendable {
     return record
   }
 
-  /// The verified records of the directory and of all directories above it, up to the root directory.
-  func homeAndAncestorRecords() async throws(SectorError) -> [InodeRecord] {
-    var records: [InodeRecord] = []
-    var next = self.home.directory
-    while true {
-      guard records.count <= TreePath.byteCountMax / 2,
-        let cluster = self.home.ancestors.first(where: { $0.generation == next.generation })
-      else { throw .notFound(next) }
-      let volume = try await self.volume(cluster)
-      guard let record = try await volume.record(next) else { throw .notFound(next) }
-      try await volume.verify(record)
-      records.append(record)
-      if next == .rootDirectory { return records }
-      guard let parent = record.links.part.parents.first else { throw .dataLoss(next, place: .record) }
-      next = parent
-    }
-  }
-
   /// The verified credential files of all processes in the delegated directory. Unchanged files are not read again.
   ///
   /// - Parameter known: the files that were read before, by path.

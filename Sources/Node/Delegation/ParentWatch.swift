@@ -14,7 +14,7 @@ struct ParentWatch: ServiceLifecycle.Service {
   let parent: ParentCluster
   let cluster: SectorCluster
   let filesystem: Filesystem?
-  let records: AncestorRecordCache
+  let ancestors: AncestorCache
   let processes: ProcessCache
   let copies: ParentCache
   /// The identity of this process, which writes the superblock when it leads.
@@ -27,15 +27,9 @@ struct ParentWatch: ServiceLifecycle.Service {
   private static let roundsPerParentCacheWrite = 5
 
   func run() async throws {
-    let records = self.records
-    self.cluster.provideAncestorAttributes { await records.directoryAttributes() }
     await cancelWhenGracefulShutdown {
       var round = 0
       var written: PersistedAncestors?
-      if let kept = await self.copies.read() {
-        records.restore(kept.homeAndAncestorRecords)
-        self.noteHomeAttributes(kept.homeAndAncestorRecords)
-      }
       while !Task.isCancelled {
         await self.filesystem?.refreshAncestorsIfUsed()
         if round % Self.roundsPerProcessUpdate == 0 {
@@ -43,18 +37,17 @@ struct ParentWatch: ServiceLifecycle.Service {
             await self.processes.updateProcesses(in: cluster.path, asking: volume)
           }
           // Refresh the records even without calls, so that the copies on the disk stay up to date.
-          try? await self.filesystem?.refreshAncestors()
-          await records.refresh()
+          try? await self.ancestors.refresh()
           // The owners of the home and the root directory may operate the cluster, and principals with the home's key
           // may read the stored data.
-          self.noteHomeAttributes(records.cachedRecords)
+          self.cluster.noteHomeAttributes(from: self.ancestors)
           await self.createSuperblockIfMissing()
         }
         if round % Self.roundsPerParentCacheWrite == 0 {
           if let filesystem {
             await self.copies.write(filesystem, after: &written)
           } else {
-            let known = records.cachedRecords
+            let known = self.ancestors.records
             let copies = known.isEmpty ? nil : PersistedAncestors(records: known, content: nil, links: [:])
             await self.copies.write(copies, after: &written)
           }
@@ -69,7 +62,7 @@ struct ParentWatch: ServiceLifecycle.Service {
   /// processes.
   private func createSuperblockIfMissing() async {
     let replica = self.cluster.replica
-    guard let home = self.records.cachedRecords.first, replica.leader == replica.member else { return }
+    guard let home = self.ancestors.records.first, replica.leader == replica.member else { return }
     let credential = self.identity.credential
     try? await self.cluster.createSuperblockIfMissing(
       owner: home.attributes.part.rules.owner, by: credential,
@@ -77,10 +70,13 @@ struct ParentWatch: ServiceLifecycle.Service {
         key: self.identity.keys.signing, chainDigest: credential.chainDigest, cache: self.cluster.signatures),
       contentID: Filesystem.randomContentID(), time: WallClock.nanoseconds())
   }
+}
 
-  /// - Parameter records: from the home up to the root directory.
-  private func noteHomeAttributes(_ records: [InodeRecord]) {
+extension SectorCluster {
+  /// Passes the present copies of the home's and the root directory's attributes to the cluster, if there are any.
+  func noteHomeAttributes(from ancestors: AncestorCache) {
+    let records = ancestors.records
     guard let home = records.first else { return }
-    self.cluster.noteHomeAttributes(home.attributes.part, root: records.last?.attributes.part)
+    self.noteHomeAttributes(home.attributes.part, root: records.last?.attributes.part)
   }
 }

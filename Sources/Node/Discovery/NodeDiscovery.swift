@@ -20,25 +20,24 @@ struct NodeDiscovery: Sendable {
   let operators: Operators
   /// Decides which connections and other resources of removed principals must end.
   let revocation: RevocationCheck
-  /// Cached records of the home and the directories above it; nil in the root's cluster, and in a gateway.
-  let ancestorRecords: AncestorRecordCache?
 
   /// Makes the discovery of a cluster member.
   ///
   /// - Parameters:
   ///   - filesystem: judges who may ask; nil when this process cannot read directories.
   ///   - parent: the parent cluster; nil in the root's.
-  init(_ cluster: SectorCluster, _ filesystem: Filesystem?, _ network: NodeNetwork, parent: ParentCluster?) {
+  ///   - ancestors: the records of the home and the directories above it; nil in the root's cluster.
+  init(
+    _ cluster: SectorCluster, _ filesystem: Filesystem?, _ network: NodeNetwork, parent: ParentCluster?,
+    ancestors: AncestorCache?
+  ) {
     let answers = MemberCluster(cluster)
-    let records = parent.map { parent in
-      AncestorRecordCache { () async throws(SectorError) in try await parent.homeAndAncestorRecords() }
-    }
     self.init(
       answers, own: answers, remotePrincipals: cluster.remotePrincipals, cluster.verifier, filesystem, network,
       members: { nil },
-      parent: parent?.home.ancestors.last?.path, records,
+      parent: parent?.home.ancestors.last?.path,
       Operators(home: answers.home) { () async throws(FilesystemError) in
-        if let records { return try await records.homeAndRootOwners() }
+        if let ancestors { return try await ancestors.homeAndRootOwners() }
         return try await cluster.knownOwners()
       })
   }
@@ -51,14 +50,14 @@ struct NodeDiscovery: Sendable {
     let (known, directory) = (network.knownProcesses, cluster.volume.directory)
     self.init(
       cluster, own: cluster, remotePrincipals: cluster.remotePrincipals, verifier, filesystem, network,
-      members: { known.redirect(to: directory, hosting: .sector) }, parent: parent, nil,
+      members: { known.redirect(to: directory, hosting: .sector) }, parent: parent,
       Operators(home: cluster.home) { () async throws(FilesystemError) in try await filesystem.knownOwners() })
   }
 
   private init(
     _ cluster: any AnsweringCluster, own: any OwnCluster, remotePrincipals: RemotePrincipals, _ verifier: ChainVerifier,
     _ filesystem: Filesystem?, _ network: NodeNetwork, members: @escaping @Sendable () -> Redirect?, parent: TreePath?,
-    _ records: AncestorRecordCache?, _ operators: Operators
+    _ operators: Operators
   ) {
     self.principals = cluster
     let known = network.knownProcesses
@@ -76,7 +75,6 @@ struct NodeDiscovery: Sendable {
       cluster: cluster, filesystem: filesystem, operators: operators, routes: routes)
     self.operators = operators
     self.revocation = RevocationCheck(principals: cluster, lookup: self.lookup)
-    self.ancestorRecords = records
     known.fetchCredentialFile = { path in (try? await routes.readCredential(path))?.file }
     known.queryProcesses = { directory, service in
       guard case .found(let found)? = try? await routes.find(.contained, service, directory).outcome else { return [] }

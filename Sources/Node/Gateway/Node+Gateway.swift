@@ -89,7 +89,7 @@ extension Node {
     // If the parent cluster also stores the home's contents, copies are useless without it.
     let isServedApart = home.homeBelowRoot.map { $0.directory.generation != home.cluster.generation } ?? false
     let copies = home.homeBelowRoot.flatMap { isServedApart ? self.parentCache(of: $0, context) : nil }
-    _ = await copies?.restore(to: filesystem)
+    await copies?.restore(to: filesystem)
     return GatewayComponents(
       home: home, cluster: cluster, filesystem: filesystem,
       parent: home.homeBelowRoot.map { ParentCluster(home: $0, volumes: network.volumes, verifier: verifier) },

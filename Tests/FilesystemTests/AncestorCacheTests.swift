@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Filesystem
 import Foundation
 import Inodes
 import Sectors
@@ -8,14 +7,14 @@ import Synchronization
 import Testing
 import Trust
 
-@testable import Node
+@testable import Filesystem
 
 @Suite("Records of the directories above")
-struct AncestorRecordCacheTests {
+struct AncestorCacheTests {
   private final class World: Sendable {
     private struct State {
       var offset = Duration.zero
-      var answer: Result<[InodeRecord], SectorError> = .failure(.unreachable(.root))
+      var answer: Result<[InodeRecord], FilesystemError> = .failure(.sector(.unreachable(.root)))
       var readCount = 0
     }
 
@@ -25,9 +24,9 @@ struct AncestorRecordCacheTests {
     var now: ContinuousClock.Instant { self.start + self.state.withLock { $0.offset } }
     var readCount: Int { self.state.withLock { $0.readCount } }
     func wait(_ duration: Duration) { self.state.withLock { $0.offset += duration } }
-    func answer(_ answer: Result<[InodeRecord], SectorError>) { self.state.withLock { $0.answer = answer } }
+    func answer(_ answer: Result<[InodeRecord], FilesystemError>) { self.state.withLock { $0.answer = answer } }
 
-    func read() throws(SectorError) -> [InodeRecord] {
+    func read() throws(FilesystemError) -> [InodeRecord] {
       try self.state.withLock { state in
         state.readCount += 1
         return state.answer
@@ -36,11 +35,11 @@ struct AncestorRecordCacheTests {
   }
 
   private let world = World()
-  private let parent: AncestorRecordCache
+  private let parent: AncestorCache
 
   init() {
     let world = self.world
-    self.parent = AncestorRecordCache(now: { world.now }) { () async throws(SectorError) in try world.read() }
+    self.parent = AncestorCache(now: { world.now }) { () async throws(FilesystemError) in try world.read() }
   }
 
   private static func record(_ file: Inodes.FileID, of owner: String) throws -> InodeRecord {
@@ -99,6 +98,23 @@ struct AncestorRecordCacheTests {
     #expect(try await self.parent.homeAndRootOwners() == Self.owners("/bob", "/owner"))
     self.parent.restore(try Self.records(home: "/ann", root: "/owner"))
     #expect(try await self.parent.homeAndRootOwners() == Self.owners("/bob", "/owner"))
+  }
+
+  @Test("The filesystem service and the other services share each read, and each loss of the permission")
+  func shared() async throws {
+    self.world.answer(.success(try Self.records(home: "/ann", root: "/owner")))
+    #expect(self.parent.use() == .mustBeRead)
+    #expect(await self.parent.directoryAttributes()?.count == 2)
+    #expect(self.parent.use() == .usable)
+    self.world.wait(.seconds(3))
+    try await self.parent.refresh()
+    #expect(try await self.parent.homeAndRootOwners() == Self.owners("/ann", "/owner"))
+    #expect(self.world.readCount == 2)
+    self.world.answer(.failure(.permissionDenied))
+    await #expect(throws: FilesystemError.permissionDenied) { try await self.parent.refresh() }
+    #expect(self.parent.use() == .unavailable)
+    #expect(await self.parent.directoryAttributes() == nil)
+    #expect(self.world.readCount == 3)
   }
 
   @Test("Records are dropped when the process loses its permission")
