@@ -214,8 +214,11 @@ extension Node {
         metadata: ["directory": "\(home.path)", "generation": "\(storage.generation)"])
     }
     let own = context.identity.credential
-    // Look for a duplicate before other processes learn of this one.
-    try await DuplicateProcessWatch.requireNoDuplicate(own, at: parts.ownAddresses(), parts.dialer)
+    // Look for a duplicate before other processes learn of this one. The winner of a claim is the first process of its
+    // generation, and would only wait for its own socket to answer.
+    if context.socketOfWonClaim == nil {
+      try await DuplicateProcessWatch.requireNoDuplicate(own, at: parts.ownAddresses(), parts.dialer)
+    }
     let clients = self.clientComponents(parts, context)
     await clients.admissionPriorities.refreshDirectoryOwners()
     return try self.makeServices(

@@ -126,8 +126,10 @@ package struct Node: Sendable {
         run: run, metrics: metrics, start: start, whenReady: whenReady)
       try await network.withRunningConnections {
         guard services.contains(.sector) else { return try await self.serveAsGateway(context) }
-        guard let generation = try await self.awaitGenerationUnlessStopped(context, storedState) else { return }
-        let storage = MemberStorage(self.directory, generation, root: identity.root, files: self.files)
+        guard let claim = try await self.awaitGenerationUnlessStopped(context, storedState) else { return }
+        let storage = MemberStorage(self.directory, claim.generation, root: identity.root, files: self.files)
+        var context = context
+        context.socketOfWonClaim = claim.socket
         try await self.serveOrJoinUntilStopped(again: context, storage)
       }
       result = .success(())
@@ -146,6 +148,7 @@ package struct Node: Sendable {
   /// Serves, or joins a cluster, repeatedly until the node must end.
   func serveOrJoinUntilStopped(again context: NodeContext, _ storage: MemberStorage) async throws {
     let (place, end) = (storage.storeLocation, context.end)
+    var context = context
     while end.resetForRestart() {
       try place.installIncomingStore()
       do {
@@ -154,7 +157,9 @@ package struct Node: Sendable {
         } else {
           try await self.serveWithoutStore(context, storage)
         }
+        await context.closeSocketOfWonClaim()
       } catch {
+        await context.closeSocketOfWonClaim()
         try await self.replaceDamagedStore(error, context, storage)
       }
       if end.reason == .storeReplacementGranted { try self.setDamagedStoreAside(place) }
@@ -168,14 +173,15 @@ package struct Node: Sendable {
   }
 
   /// Waits until the generation that this process belongs to is known. Returns nil if the node must stop before.
-  func awaitGenerationUnlessStopped(_ context: NodeContext, _ storedState: StoredNodeState) async throws -> Generation?
-  {
-    if let generation = storedState.ownGeneration(in: context.home) { return generation }
+  func awaitGenerationUnlessStopped(
+    _ context: NodeContext, _ storedState: StoredNodeState
+  ) async throws -> GenerationClaim.Outcome? {
+    if let generation = storedState.ownGeneration(in: context.home) { return .init(generation: generation) }
     // A process of the root directory belongs to generation 1.
-    guard let parent = context.parent else { return .root }
+    guard let parent = context.parent else { return .init(generation: .root) }
     let claim = GenerationClaim(
       directory: self.directory, identity: context.identity, parent: parent, pool: context.pool, files: self.files,
-      logger: self.logger)
+      listen: { try await ListeningSocket(context.listen, group: context.eventLoops) }, logger: self.logger)
     return try await context.end.runUntilRequested {
       var lastError = ""
       while true {

@@ -8,8 +8,8 @@ internal import Telemetry
 internal import Transport
 internal import Trust
 
-/// The context that all services of a node share, for every kind of process. It stays the same when the services
-/// restart.
+/// The context that all services of a node share, for every kind of process. Apart from `socketOfWonClaim`, it stays
+/// the same when the services restart.
 struct NodeContext: Sendable {
   let identity: NodeDirectory.Identity
   /// Nil for a process of the root directory.
@@ -26,6 +26,14 @@ struct NodeContext: Sendable {
   let start: NodeMetrics.StartTime
   /// Called when the node answers clients, and again after each restart of its services.
   let whenReady: @Sendable (Node.ReadinessReport) -> Void
+  /// The socket on which the process has listened since before it won its ``GenerationClaim``. Only the first server
+  /// after the claim uses it; nil for all others.
+  var socketOfWonClaim: ListeningSocket?
+
+  mutating func closeSocketOfWonClaim() async {
+    await self.socketOfWonClaim?.close()
+    self.socketOfWonClaim = nil
+  }
 
   /// Nil for a process of the root directory.
   var parent: ParentCluster? {

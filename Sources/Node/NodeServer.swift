@@ -75,7 +75,8 @@ extension Node {
     var needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)?
     if let known = components.clients?.admissionPriorities { needs = { known.priority(of: $0) } }
     return try NodeServerTransport(
-      security: context.identity.transportSecurity(admits: components.admits), listeningOn: [context.listen],
+      security: context.identity.transportSecurity(admits: components.admits),
+      listeningOn: context.socketOfWonClaim == nil ? [context.listen] : [], socket: context.socketOfWonClaim,
       group: context.eventLoops, limits: self.configuration.limits, prefaced: links.incomingLinkRouter,
       links: links.registry,
       directMethods: MessageRelayServiceHandler.directMethods + MemberServiceHandler.directMethods

@@ -9,6 +9,7 @@ internal import NIOPosix
 internal import SectorStore
 internal import Sectors
 internal import SwiftProtobuf
+internal import Transport
 internal import Trust
 
 /// Determines the generation of a process with the service `sector` in a delegated directory: the one that already
@@ -19,26 +20,34 @@ internal import Trust
 /// winner's cluster; its number stays unused. After a crash at any point, the process continues from the state in its
 /// description.
 struct GenerationClaim: Sendable {
+  struct Outcome: Sendable {
+    let generation: Generation
+    /// Set only if this process has just won the claim. The receiver must serve or close the socket.
+    var socket: ListeningSocket?
+  }
+
   let directory: NodeDirectory
   let identity: NodeDirectory.Identity
   let parent: ParentCluster
   let pool: NIOThreadPool
   let files: any FileLayer
+  /// Listens at the address of this process.
+  let listen: @Sendable () async throws -> ListeningSocket
   let logger: Logger
 
   /// Returns the generation, when everything needed to serve or join it is on the disk.
-  func determineGeneration() async throws -> Generation {
+  func determineGeneration() async throws -> Outcome {
     while true {
       let record = try await self.parent.homeRecord()
       if let generation = record.attributes.part.servedByGeneration {
         try self.recordGeneration(generation)
-        return generation
+        return Outcome(generation: generation)
       }
       let generation = try await self.allocateGeneration()
       let volume = try await self.parent.volume()
       try await self.makeStore(generation, sectorSize: volume.sectorSize)
       do {
-        try await self.markServed(record, by: generation, in: volume)
+        return try await self.takeOver(record, as: generation, in: volume)
       } catch SectorError.conflict {
         continue
       } catch SectorError.generationUnknown(let refused) {
@@ -99,6 +108,23 @@ struct GenerationClaim: Sendable {
       }
       do throws(StoreError) { try await store.close() } catch { throw NodeError.store(path, error) }
     }
+  }
+
+  /// Listens, and then marks the directory as served. The parent cluster sends callers here from the moment of that
+  /// commit, and their connections must wait for the server instead of being refused.
+  private func takeOver(_ record: InodeRecord, as generation: Generation, in volume: RemoteVolume) async throws
+    -> Outcome
+  {
+    // If this fails, the server tries again and reports the error.
+    let socket = try? await self.listen()
+    do {
+      try await self.markServed(record, by: generation, in: volume)
+      try self.recordGeneration(generation)
+    } catch {
+      await socket?.close()
+      throw error
+    }
+    return Outcome(generation: generation, socket: socket)
   }
 
   /// Marks the directory as served by a generation. Throws `conflict` if the directory has changed since `record` was

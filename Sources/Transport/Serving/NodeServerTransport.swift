@@ -3,7 +3,6 @@
 package import GRPCCore
 package import Logging
 package import NIOCore
-internal import NIOPosix
 internal import Synchronization
 package import Trust
 
@@ -29,6 +28,7 @@ package final class NodeServerTransport: ServerTransport {
   package let connections: ServedConnections
 
   private let addresses: [ListenAddress]
+  private let socket: ListeningSocket?
   private let group: any EventLoopGroup
   private let limits: TransportLimits
   private let calls: CallDispatcher
@@ -43,6 +43,8 @@ package final class NodeServerTransport: ServerTransport {
   ///   - security: Verifies peers, and has the certificate to show. It must have an identity.
   ///   - addresses: The addresses to listen on. Port 0 takes a free port. If there are none, the server serves only
   ///     connections that are handed to `connections`.
+  ///   - socket: A socket that listens already, to serve before `addresses`. The caller must close it in the end,
+  ///     because a server that never starts does not.
   ///   - group: The event loops for sockets and calls. The caller shuts it down, after `listen` has returned.
   ///   - prefaced: Handles connections that begin with a preamble; nil to refuse them.
   ///   - links: Records all connections.
@@ -56,8 +58,9 @@ package final class NodeServerTransport: ServerTransport {
   ///     Called on an event loop, so it must answer from memory. Nil where all principals are alike, and each may use
   ///     all connections.
   package init(
-    security: TransportSecurity, listeningOn addresses: [ListenAddress], group: any EventLoopGroup,
-    limits: TransportLimits = TransportLimits(), prefaced: (any PreambleConnectionHandler)? = nil,
+    security: TransportSecurity, listeningOn addresses: [ListenAddress], socket: ListeningSocket? = nil,
+    group: any EventLoopGroup, limits: TransportLimits = TransportLimits(),
+    prefaced: (any PreambleConnectionHandler)? = nil,
     links: LinkStatusRegistry? = nil, directMethods: [MethodDescriptor] = [],
     policy: ServerCallHooks = ServerCallHooks(),
     countFields: (@Sendable (_ message: [UInt8], _ path: String, _ limit: Int) -> Int)? = nil,
@@ -66,6 +69,7 @@ package final class NodeServerTransport: ServerTransport {
   ) throws(ConnectionError) {
     _ = try security.serverContext()
     self.addresses = addresses
+    self.socket = socket
     self.group = group
     self.limits = limits
     self.calls = CallDispatcher(directMethods: directMethods, policy)
@@ -134,31 +138,20 @@ package final class NodeServerTransport: ServerTransport {
   // MARK: Accepting
 
   private func startListening() async throws {
-    for address in self.addresses {
-      let channel = try await self.bind(address)
-      let isClosed = self.state.withLock { state in
-        state.listeners.append(channel)
-        return state.isClosed
-      }
-      // The server was shut down in the meantime.
-      if isClosed { channel.close(promise: nil) }
-    }
+    if let socket { try await self.serve(socket) }
+    for address in self.addresses { try await self.serve(ListeningSocket(address, group: self.group)) }
     let listeners = self.state.withLock { $0.listeners }
     self.boundAddresses.settle(.success(listeners.compactMap { $0.localAddress.flatMap { NetworkAddress($0) } }))
   }
 
-  private func bind(_ address: ListenAddress) async throws -> any Channel {
-    try await ServerBootstrap(group: self.group)
-      .serverChannelOption(.backlog, value: CInt(clamping: TransportLimits.acceptBacklog))
-      .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-      .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-      .childChannelInitializer { channel in
-        SocketKeepalive().apply(to: channel)
-        // Do not wait for the handshake: accept the next socket at once.
-        self.connections.accept(channel)
-        return channel.eventLoop.makeSucceededVoidFuture()
-      }
-      .bind(host: address.host, port: Int(address.port)).get()
+  private func serve(_ socket: ListeningSocket) async throws {
+    let isClosed = self.state.withLock { state in
+      state.listeners.append(socket.channel)
+      return state.isClosed
+    }
+    // The server was shut down in the meantime.
+    if isClosed { return socket.channel.close(promise: nil) }
+    try await socket.startAccepting(into: self.connections)
   }
 
   /// Stops accepting connections, and returns the listening channels.
