@@ -6,7 +6,7 @@ import Testing
 
 /// Tests `btrpc backup` with a real process: stored backups, damage to them, and schedules.
 @Suite("Stored backups", .timeLimit(.minutes(15)), .timed)
-struct RetentionCandidateTests {
+struct StoredBackupTests {
   private let node: NodeUnderTest
   private let shell: Shell
   private var directory: String { self.node.scratch.path }
