@@ -30,10 +30,10 @@ extension Table {
       Row("oneself",                                     yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.connect,
           why: "Whoever may dial a process may be dialled by it. Nobody is dialled for somebody without a name."),
-      Row("somebody else",                               no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
+      Row("another person",                              no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Neighbours.connectAnother, or: ["OFFER_REFUSED"],
           why: "Each asks for itself: what was seen on its way is good for nothing."),
-      Row("somebody else, as the next on the way",       no,  no,  no,  no,   yes, yes, yes, no,   no,  no,
+      Row("another person, as the next on the way",      no,  no,  no,  no,   yes, yes, yes, no,   no,  no,
           try: Neighbours.passOn, or: ["OFFER_REFUSED"], ends: ["CONNECTION_NOT_MADE", "PROCESS_NOT_CONNECTED"],
           why: "Processes beside and above pass requests on, which stay signed by who asked. (Another may know the way.)"),
     ]),
@@ -68,7 +68,7 @@ extension Table {
           at: .gateway, try: Neighbours.attach, why: "As above."),
     ]),
     CallRows("blocktree.v1.RelayService/WatchActors", [
-      Row("an open file of somebody else's",             yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+      Row("an open file of another person",              yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.watch, why: "Whoever was told the address is told of the end, and of nothing else."),
     ]),
   ]
@@ -77,7 +77,7 @@ extension Table {
   static let invitations: [CallRows] = [
     CallRows("blocktree.v1.InvitationService/Invite", [
       //                                                 root dir  any  key   proc stor gate else  gues anon
-      Row("somebody, at a process",                      yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+      Row("a person, at a process",                      yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.invite,
           why: "The process passes messages on. Who may issue a credential is judged where that is put into the tree."),
     ]),

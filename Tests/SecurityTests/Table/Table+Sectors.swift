@@ -37,7 +37,7 @@ extension Table {
     CallRows("blocktree.v1.SectorService/OpenSession", [
       Row("of one's own",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Sectors.openSession, why: "As with the filesystem service."),
-      Row("of somebody else's",                          no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
+      Row("of another person",                           no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
           try: Sectors.openOthersSession,
           why: "Filesystem services act for their callers; what one of /site opens, counts for /site alone."),
     ]),
@@ -46,14 +46,14 @@ extension Table {
           try: Sectors.allocateInodes, why: "A number is nothing yet, and there are enough."),
     ]),
     CallRows("blocktree.v1.SectorService/Commit", [
-      Row("writes a file of somebody else's",            no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
+      Row("writes a file of another person",             no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.writeFile, why: "As for Write. Filesystem services have judged those whom they act for."),
       Row("sets the mode of a file",                     no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.setMode, why: "As for SetAttributes."),
       Row("writes the names in a directory",             no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.writeDirectory,
           why: "They are sealed: only a filesystem service can tell whose names are changed."),
-      Row("removes a file of somebody else's",           no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
+      Row("removes a file of another person",            no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.remove(in: "/shop"), or: Self.hidden,
           why: "With its names it would be gone from where the caller may change nothing. Remove does it."),
       Row("removes a file where all may write",          no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
@@ -77,7 +77,7 @@ extension Table {
           why: "Each operation on it is judged as the call that it stands for, and tried with that."),
     ]),
     CallRows("blocktree.v1.SectorService/FindOperation", [
-      Row("of somebody else's session",                  no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
+      Row("of another person's session",                 no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.findOperation, or: ["SESSION_UNKNOWN"],
           why: "What was done is for who did it, and for the service that did it in their name."),
     ]),
@@ -98,18 +98,18 @@ extension Table {
           try: Sectors.findCredentials("/safe"), why: "Filesystem services at or above ask, before they rename."),
     ]),
     CallRows("blocktree.v1.SectorService/ChangeLock", [
-      Row("on a file of somebody else's",                no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
+      Row("on a file of another person",                 no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.lock, why: "LockFile judges; what is locked here is locked in somebody's name."),
     ]),
     CallRows("blocktree.v1.SectorService/FindLock", [
-      Row("on a file of somebody else's",                no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
+      Row("on a file of another person",                 no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.findLock, why: "As for ChangeLock: an answer says who uses the file."),
     ]),
     CallRows("blocktree.v1.SectorService/KeepLocks", [
       Row("of a holder",                                 no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
           try: Sectors.keepLocks,
           why: "Filesystem services keep the locks that they were given; a holder is 128 bits that nobody else knows."),
-      Row("an open file of somebody else's",             no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
+      Row("an open file of another person",              no,  no,  no,  no,   yes, no,  yes, no,   no,  no,
           try: Sectors.keepOpen, why: "It keeps the file from being removed for good."),
     ]),
     CallRows("blocktree.v1.SectorService/SetTask", [
