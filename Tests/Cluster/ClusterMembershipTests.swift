@@ -39,6 +39,25 @@ struct ClusterMembershipTests {
     }
   }
 
+  @Test("no operation fails while a member is added and the leader is removed")
+  func noFailures() async throws {
+    let random = SeededRandom(for: "no failures")
+    // The clients know both first members, and one of these stays.
+    try await DaemonCluster.with(2) { cluster in
+      let workload = Workload(cluster, seed: random.seed, failsNever: true)
+      try await workload.prepare()
+      try await workload.run { load in
+        try await load.progress(by: 10)
+        try await cluster.add()
+        try await cluster.settle()
+        try await cluster.remove(try await cluster.leader())
+        try await load.progress(by: 20)
+      }
+      #expect(workload.recorder.failures == [], "BLOCKTREE_SEED=\(random.seed)")
+      try await workload.verify()
+    }
+  }
+
   @Test("a cluster keeps a member that it needs for a majority, and lets it go when it is not needed any more")
   func neededMember() async throws {
     let random = SeededRandom(for: "needed member")

@@ -164,6 +164,47 @@ struct ClusterScrubTests {
     }
   }
 
+  @Test("a member whose disk was rolled back reports it, and comes back as a new member")
+  func rolledBack() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      // Only the leader that has received the member's acknowledgements reveals the loss. So repeat after an election.
+      try await eventually("the member is replaced") {
+        try await cluster.settle()
+        let leader = try await cluster.leader()
+        let member = (leader + 1) % 3
+        let before = try await cluster.status(of: member)
+        guard before.leader.process == DaemonCluster.path(leader) else { return false }
+        let (directory, image) = (cluster.directory(member), cluster.directory(member) + "-image")
+        await cluster.kill(member)
+        try await Program.succeed("cp", ["--archive", directory, image])
+        try await cluster.start(member)
+        _ = try await cluster.withClient { try await $0.write([1], to: "/file") }
+        try await eventually("the member has acknowledged the write") {
+          let status = try await cluster.status(of: leader)
+          let progress = status.members.first { $0.process == DaemonCluster.path(member) }?.progress
+          return status.term != before.term || progress?.lag == 0
+        }
+
+        await cluster.kill(member)
+        try FileManager.default.removeItem(atPath: directory)
+        try FileManager.default.moveItem(atPath: image, toPath: directory)
+        try await cluster.start(member)
+        var isNew = false
+        try await eventually("the member has a new store, or an election was held") {
+          guard let status = try? await cluster.statusNow(of: member) else { return false }
+          isNew = status.member != before.member
+          return isNew || status.term > before.term
+        }
+        guard isNew else { return false }
+        try await cluster.settle()
+        #expect(cluster.logText(member).contains("the disk has lost confirmed writes"))
+        #expect(try await !cluster.status(of: member).storesSetAside.isEmpty)
+        #expect(try await cluster.read([WrittenFile(path: "/file", bytes: [1])], at: member) == [])
+        return true
+      }
+    }
+  }
+
   @Test("a scrub names exactly the data that no member has any more, and all other data can be read")
   func lost() async throws {
     var random = SeededRandom(for: "lost")

@@ -130,6 +130,20 @@ struct LockCommandTests {
     }
   }
 
+  @Test("a command is ended when no process can be reached, even if it ignores SIGTERM")
+  func unreachable() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let scratch = try Scratch()
+      let state = "\(scratch.path)/state"
+      let program = try await Self.start(cluster, "trap '' TERM; echo begun; sleep 600; echo over >\(state)")
+      await cluster.kill(0)
+      let end = try await program.end()
+      #expect(end.status == 1 && end.errors.contains("the lock was lost"), "\(end)")
+      #expect(try !Self.isRunning(state))
+      #expect(!FileManager.default.fileExists(atPath: state))
+    }
+  }
+
   @Test("a command that waits for the lock gives up when it is interrupted")
   func waiting() async throws {
     try await DaemonCluster.with(1) { cluster in

@@ -3,6 +3,7 @@
 import BlocktreeClient
 import DaemonClusters
 import Foundation
+import TestSupport
 import Testing
 
 @Suite("Moving files between clusters", .timeLimit(.minutes(15)))
@@ -41,6 +42,46 @@ struct MoveTests {
         for path in ["/d", "/d/file", "/d/below/large"] {
           #expect(try await client.extendedAttributes("/site" + path) == ["user.note": Array(path.utf8)])
         }
+      }
+    }
+  }
+
+  @Test("each file of a tree is in at least one place after a failure while copying, or while removing the originals")
+  func failures() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let scratch = try Scratch()
+      let profile = "\(scratch.path)/ann"
+      // Modes do not restrict the domain's owner, so another user moves the tree.
+      try await cluster.btrpc("user", "add", "/ann", "--create-profile", profile)
+      try await cluster.btrpc("mkdir", "/site", "/home")
+      try await cluster.btrpc("chmod", "777", "/site", "/home")
+      let names = ["a", "below/b", "below/c", "z"]
+      try await withClient(Profile(contentsOf: profile)) { client in
+        for directory in ["/home/d", "/home/d/below"] { try await client.makeDirectory(directory) }
+        for name in names { try await client.write(Array(name.utf8), to: "/home/d/\(name)") }
+      }
+      try await cluster.add(1, to: "/site")
+      try await cluster.withClient { client in
+        func expectRefusedMove(to target: String) async throws {
+          let end = try await Program.run("btrpc", ["--profile", profile, "--timeout", "300", "mv", "/home/d", target])
+          #expect(end.status == 1 && end.errors.contains("permission"), "\(end)")
+        }
+        func expectAllFiles(in directory: String) async throws {
+          for name in names { #expect(try await client.readAll("\(directory)/\(name)").bytes == Array(name.utf8)) }
+        }
+
+        // The user cannot read one file. The partial copy stays closed to other users.
+        try await client.setAttributes("/home/d/below/c", AttributeChanges(mode: 0o200))
+        try await expectRefusedMove(to: "/site/partial")
+        try await expectAllFiles(in: "/home/d")
+        #expect(try await client.stat("/site/partial").mode == 0o700)
+
+        // The user can copy all files, but cannot remove those in one directory.
+        try await client.setAttributes("/home/d/below/c", AttributeChanges(mode: 0o644))
+        try await client.setAttributes("/home/d/below", AttributeChanges(mode: 0o555))
+        try await expectRefusedMove(to: "/site/complete")
+        try await expectAllFiles(in: "/site/complete")
+        #expect(try await client.exists("/home/d/below/b"))
       }
     }
   }

@@ -83,6 +83,33 @@ struct WatchTests {
     }
   }
 
+  @Test("a member without contact to the other members ends its watches, with an error that permits a retry")
+  func withoutContact() async throws {
+    try await DaemonCluster.with(2) { cluster in
+      _ = try await cluster.withClient { try await $0.makeDirectory("/in") }
+      let leader = try await cluster.leader()
+      // On a busy machine, an election can end the watch before its first report.
+      try await eventually("the watch has begun, and has ended") {
+        let error = await #expect(throws: RPCError.self) {
+          try await cluster.withConnection(to: leader) { connection in
+            let files = Blocktree_V1_FilesystemService.Client(wrapping: connection.client)
+            try await files.watch(.with { $0.path = "/in" }) { response in
+              for try await _ in response.messages {
+                // A new watch checks its path once in any case. Let a second watch time out, so that this one is idle.
+                let second = Blocktree_V1_WatchRequest.with { ($0.path, $0.waitMs) = ("/in", 3_000) }
+                try await files.watch(second) { for try await _ in $0.messages {} }
+                await cluster.kill(1 - leader)
+              }
+            }
+          }
+        }
+        #expect(error?.code == .unavailable, "\(String(describing: error))")
+        return !cluster.isRunning(1 - leader)
+      }
+      #expect(cluster.isRunning(leader))
+    }
+  }
+
   @Test("a watch ends with its client")
   func clients() async throws {
     try await DaemonCluster.with(1) { cluster in

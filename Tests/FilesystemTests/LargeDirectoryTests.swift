@@ -144,6 +144,36 @@ struct LargeDirectoryTests {
     }
   }
 
+  @Test("A listing contains unchanged names exactly once while another service adds and removes names")
+  func stableListing() async throws {
+    try await Self.withFilesystem { domain, group, filesystem in
+      try await group.allowLargeDirectories()
+      try await filesystem.makeDirectory("/d")
+      // With long names, a sector holds few of them, so the changes split sectors.
+      let ending = String(repeating: "x", count: 220)
+      try await Self.fill("/d", 0..<200, filesystem, ending: ending)
+      #expect(try await Self.format(of: "/d", filesystem) == DirectoryTree.format)
+      let other = try await domain.filesystem(group, format1NameCountMax: Self.format1NameCountMax)
+      var seen: [String] = []
+      var cursor: [UInt8] = []
+      var round = 0
+      repeat {
+        let page = try await filesystem.list(
+          path("/d"), after: cursor, count: 11, withInfo: false, for: InProcessDomain.owner)
+        seen += page.entries.map(\.name.description)
+        cursor = page.next
+        if round < 10 {
+          for number in round * 10..<round * 10 + 10 { try await other.remove("/d/file-\(number * 2)\(ending)") }
+          try await Self.fill("/d", 200 + round * 30..<230 + round * 30, other, ending: ending)
+        }
+        round += 1
+      } while !cursor.isEmpty
+      let missing = stride(from: 1, to: 200, by: 2).filter { !seen.contains("file-\($0)\(ending)") }
+      #expect(missing == [])
+      #expect(Set(seen).count == seen.count)
+    }
+  }
+
   @Test("Two services change one directory at the same time, and lose nothing")
   func concurrency() async throws {
     try await Self.withFilesystem { domain, group, filesystem in

@@ -44,6 +44,35 @@ struct TrashTests {
     }
   }
 
+  @Test("After a crash during a restore, a file is either in the trash or in its place", arguments: [0, 1])
+  func interruptedRestore(commitCount: Int) async throws {
+    try await InProcessDomain.with { domain in
+      try await domain.withGroup { group in
+        let filesystem = try await domain.filesystem(group)
+        try await filesystem.makeDirectory("/d")
+        try await filesystem.keep("/d", for: Self.month)
+        try await filesystem.put("/d/file", [1])
+        let name = try #require(try await filesystem.discard("/d/file")?.nameInDirectory.encodedName)
+
+        // This service stores nothing after `commitCount` commits, and gets no answer to them.
+        let (gate, process) = (Gate(), domain.process)
+        let crashing = try await Filesystem(
+          gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
+          identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+          neighbours: RemoteLookups(), now: presentTime)
+        gate.close(after: commitCount)
+        gate.loseAnswers()
+        _ = try? await crashing.move("/d/\(name)", to: "/d/file")
+
+        let next = try await domain.filesystem(group)
+        let isRestored = commitCount == 1
+        #expect(try await next.names("/d") == (isRestored ? ["file"] : []))
+        #expect(try await next.trashed("/d").map(\.name) == (isRestored ? [] : [name]))
+        #expect(try await next.get(isRestored ? "/d/file" : "/d/\(name)") == [1])
+      }
+    }
+  }
+
   @Test("Without a request for the trash, files are removed permanently")
   func permanent() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in

@@ -82,6 +82,23 @@ struct RaftDiskTests {
     #expect(!subject.wake().sent.isEmpty)
   }
 
+  @Test("By default, a leader steps down when a write has waited for one second")
+  func defaultStallLimit() throws {
+    var subject = try Subject()
+    subject.lead()
+    subject.persistsAtOnce = false
+    subject.step(.propose(1, byteCount: 1))
+    let start = subject.milliseconds
+    while subject.replica.role == .leader, subject.milliseconds < start + 3_000 {
+      // A follower answers each heartbeat, so only the disk can end the leadership.
+      for case .heartbeat(let round, _, _) in subject.wake().sent(to: 2) {
+        subject.hear(2, 5, .heartbeatReply(round: round, isWritable: true))
+      }
+    }
+    #expect(subject.replica.role == .follower)
+    #expect((1_000...1_100).contains(subject.milliseconds - start))
+  }
+
   @Test("A disk that the driver reports as stalled ends leadership at once")
   func declared() throws {
     var subject = try Subject()
