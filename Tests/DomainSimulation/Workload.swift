@@ -16,6 +16,7 @@ struct Workload: Sendable {
   private let logs: LogWork
   private let trash: TrashWork
   private let versions: VersionWork
+  private let restorations: RestorationWork
   private let uploads: UploadWork
   private let calls: CallWork
   private let lastValue: Counter
@@ -40,6 +41,7 @@ struct Workload: Sendable {
     self.logs = LogWork(transcript, self.lastValue)
     self.trash = TrashWork(transcript, self.lastValue)
     self.versions = VersionWork(people, transcript, self.lastValue)
+    self.restorations = RestorationWork(people, transcript, self.lastValue)
     self.uploads = UploadWork(transcript, self.lastValue)
     self.calls = CallWork(transcript, self.lastValue)
   }
@@ -59,6 +61,7 @@ struct Workload: Sendable {
     try await LogWork.prepare(owner)
     try await TrashWork.prepare(owner)
     try await VersionWork.prepare(owner)
+    try await RestorationWork.prepare(owner)
     try await UploadWork.prepare(owner)
     try await QuotaWork.prepare(owner)
     try await KeptFolderWork.prepare(owner)
@@ -107,6 +110,7 @@ struct Workload: Sendable {
     case 341...355 where person.role != .resident: try await self.keys.performAny(person)
     case 356...385: try await self.calls.callProgram(person)
     case 386...395: try await self.versions.replaceAndRestore()
+    case 396...403: try await self.restorations.removeAndRestore()
     case 340: try await self.uploads.replaceDuringLongWrite(person)
     default: try await self.perform(self.anyOperation(for: person), by: person)
     }
