@@ -3,10 +3,17 @@
 import BlocktreeClient
 import Synchronization
 
-/// People who lock the same files. At most one person has a lock, and each gets a higher fencing token.
+/// People who lock the same files, with the client and through mounts. At most one person has a lock, and each client
+/// gets a higher fencing token.
 struct LockWork: Sendable {
+  /// A time during which a person could rely on a lock.
+  private struct Holding {
+    let holder: String
+    let moments: ClosedRange<UInt64>
+  }
+
   private struct LockedFile {
-    var holder: String?
+    var holdings: [Holding] = []
     var lastToken: UInt64 = 0
   }
 
@@ -15,36 +22,48 @@ struct LockWork: Sendable {
   }
 
   private let transcript: Transcript
+  /// Numbers moments and the owners of locks.
+  private let numbers: Counter
   private let table = Table()
   private let random = WorldRandom()
 
   private static let directory = "/locks"
-  private static let paths = (1...2).map { "\(Self.directory)/\($0)" }
+  private static let files = ["1", "2"].map { TreeModel.FilePath(directory: Self.directory, name: $0) }
   private static let patience = Duration.seconds(60)
 
-  init(_ transcript: Transcript) { self.transcript = transcript }
+  init(_ transcript: Transcript, _ numbers: Counter) { (self.transcript, self.numbers) = (transcript, numbers) }
 
   static func prepare(_ people: [Person]) async throws {
     try await people[0].client.makeDirectory(self.directory, mode: 0o755)
-    for path in self.paths { try await people[0].client.writeBytes([1], to: path, mode: 0o666) }
+    for file in self.files { try await people[0].client.writeBytes([1], to: file.description, mode: 0o666) }
   }
 
   func lockAny(_ person: Person) async throws {
-    let path = self.random.element(of: Self.paths)
-    let event = self.transcript.begin("lock \(path)", by: person.name, on: path)
-    do {
-      let token = try await person.client.withLockedFile(path, .exclusive, patience: Self.patience) { token in
-        self.noteLock(path, by: person, token)
-        // The task is cancelled when the lock is lost.
-        try? await Task.sleep(for: self.holdingTime)
-        self.table.files.withLock { $0[path]?.holder = nil }
-        return token
+    let file = self.random.element(of: Self.files)
+    let path = file.description
+    try await self.transcript.attempt("lock \(path)", on: path, by: person) {
+      if let folder = person.folder {
+        return try await folder.withLockedFile(file, owner: self.numbers.next()) {
+          await self.hold(path, by: person)
+        } confirm: {
+          self.note($0, of: path)
+        }
       }
-      self.transcript.end(event, "released \(token)")
-    } catch let error as BlocktreeError {
-      self.transcript.end(event, "\(error)")
-      self.transcript.judge(error, of: event, "lock \(path)", on: path, by: person)
+      try await person.client.withLockedFile(path, .exclusive, patience: Self.patience) { token in
+        self.note(token, of: path, by: person)
+        // The task is cancelled when the lock is lost.
+        self.note(await self.hold(path, by: person), of: path)
+      }
     }
+  }
+
+  /// Waits for a while, or until the task is cancelled.
+  private func hold(_ path: String, by person: Person) async -> Holding {
+    let event = self.transcript.begin("has the lock \(path)", by: person.name, on: path)
+    defer { self.transcript.end(event) }
+    let start = self.numbers.next()
+    try? await Task.sleep(for: self.holdingTime)
+    return Holding(holder: person.name, moments: start...self.numbers.next())
   }
 
   /// How long a person holds a lock: sometimes for longer than the lease, so that the client must renew it.
@@ -53,19 +72,22 @@ struct LockWork: Sendable {
     return self.random.duration(0...(self.random.chance(2) ? 13_000 : longest))
   }
 
-  private func noteLock(_ path: String, by person: Person, _ token: UInt64) {
-    let event = self.transcript.begin("has the lock \(path) with token \(token)", by: person.name, on: path)
-    self.transcript.end(event)
+  private func note(_ holding: Holding, of path: String) {
+    let other = self.table.files.withLock { files in
+      defer { files[path, default: LockedFile()].holdings.append(holding) }
+      return files[path]?.holdings.last { $0.moments.overlaps(holding.moments) }
+    }
+    guard let other else { return }
+    self.transcript.report("\(holding.holder) and \(other.holder) had the same lock on \(path)", on: path)
+  }
+
+  private func note(_ token: UInt64, of path: String, by person: Person) {
     let former = self.table.files.withLock { files in
-      let former = files[path, default: LockedFile()]
-      files[path] = LockedFile(holder: person.name, lastToken: max(token, former.lastToken))
+      let former = files[path]?.lastToken ?? 0
+      files[path, default: LockedFile()].lastToken = max(token, former)
       return former
     }
-    if let holder = former.holder {
-      self.transcript.report("\(person.name) and \(holder) have the same lock on \(path)", on: path)
-    }
-    if token <= former.lastToken {
-      self.transcript.report("the lock on \(path) got token \(token) after \(former.lastToken)", on: path)
-    }
+    guard token <= former else { return }
+    self.transcript.report("\(person.name) got token \(token) for the lock on \(path) after \(former)", on: path)
   }
 }

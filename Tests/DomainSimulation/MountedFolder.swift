@@ -99,16 +99,19 @@ struct MountedFolder: Sendable {
   }
 
   /// Opens a file, and closes it when `body` returns.
+  ///
+  /// - Parameter flock: the owner of a `flock` lock that `body` requests, and that ends with the open file.
   func withOpenFile<Value>(
-    _ node: FUSENode, _ flags: Int32, _ body: (FUSEHandle) async throws -> Value
+    _ node: FUSENode, _ flags: Int32, flock: FUSELockOwner? = nil, _ body: (FUSEHandle) async throws -> Value
   ) async throws -> Value {
     let reply = try await self.ask(.open(flags: flags, clearsSetID: false), node)
     guard case .opened(let opened) = reply else { throw Self.unexpected(reply) }
-    return try await self.closing(opened.handle, of: node, flags) { try await body(opened.handle) }
+    return try await self.closing(opened.handle, of: node, flags, flock: flock) { try await body(opened.handle) }
   }
 
   private func closing<Value>(
-    _ handle: FUSEHandle, of node: FUSENode, _ flags: Int32, _ body: () async throws -> Value
+    _ handle: FUSEHandle, of node: FUSENode, _ flags: Int32, flock: FUSELockOwner? = nil,
+    _ body: () async throws -> Value
   ) async throws -> Value {
     let result: Result<Value, any Error>
     do {
@@ -119,7 +122,7 @@ struct MountedFolder: Sendable {
     } catch {
       result = .failure(error)
     }
-    _ = try? await self.ask(.release(handle, flags: flags, flock: nil), node)
+    _ = try? await self.ask(.release(handle, flags: flags, flock: flock), node)
     return try result.get()
   }
 

@@ -35,7 +35,7 @@ struct Workload: Sendable {
     self.permissions = PermissionWork(people, transcript)
     self.keys = KeyWork(
       owner: Person.first(.owner, among: people), guest: Person.first(.guest, among: people), transcript)
-    self.locks = LockWork(transcript)
+    self.locks = LockWork(transcript, self.lastValue)
     self.directories = DirectoryWork(transcript)
     self.saves = SaveWork(transcript, self.lastValue)
     self.logs = LogWork(transcript, self.lastValue)
