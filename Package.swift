@@ -324,7 +324,7 @@ let package = Package(
         "SectorStore", "Sectors", "Trust",
       ],
       path: "Tests/DomainSimulation"),
-    tests("DomainSimulationTests", ["DomainSimulation", "Linearizability"]),
+    tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
     .executableTarget(
       name: "simulate-domain", dependencies: ["DomainSimulation", "Raft"], path: "Tests/simulate-domain",
       swiftSettings: strict),

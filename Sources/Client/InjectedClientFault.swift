@@ -15,6 +15,8 @@ package enum InjectedClientFault: String, CaseIterable, Hashable, Sendable {
   case openCopiesEarly
   /// Files that are copied out of a backup lack their last byte.
   case shortenFilesFromBackups
+  /// A watch continues at the present, not after its last position, so it misses the changes during a break.
+  case forgetWatchPositions
 
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }

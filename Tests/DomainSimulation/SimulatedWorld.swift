@@ -72,7 +72,7 @@ package struct SimulatedWorld: Sendable {
     case 4, 16:
       try await self.cluster.enroll(self.cluster.site)
       try await self.run(supervisor, Delegation(self.cluster, self.people, self.transcript))
-    case 5: try await self.run(supervisor, VisitorWork(self.people, self.transcript))
+    case 5: try await self.run(supervisor, VisitorWork(self.people, self.transcript), isolatesLeader: true)
     case 6:
       try await self.cluster.enroll(self.cluster.gateway)
       let gateway = SpareProcessSupervisor(self.cluster.gateway, self.cluster, self.transcript)
@@ -85,11 +85,17 @@ package struct SimulatedWorld: Sendable {
     return WorldResult(seed: seed, self.transcript, duration: WorldTime.now - began)
   }
 
-  /// - Parameter others: people who work in this world only.
-  private func run(_ supervisor: Supervisor, _ change: (any DomainChange)?, with others: [Person] = []) async throws {
+  /// - Parameters:
+  ///   - others: people who work in this world only.
+  ///   - isolatesLeader: whether to check at the end that a watch leaves a process that is cut off.
+  private func run(
+    _ supervisor: Supervisor, _ change: (any DomainChange)?, with others: [Person] = [], isolatesLeader: Bool = false
+  ) async throws {
     let work = Workload(self.people + others, self.transcript, self.values)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
     let supervision = Task { try await supervisor.run() }
+    let watching = Task { await work.watches.watch(interruptionPercent: 15) }
+    defer { watching.cancel() }
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }
     let injector = FaultInjector(self.cluster, supervisor, recovery)
     // Changes take a while, so people must not finish before.
@@ -97,9 +103,13 @@ package struct SimulatedWorld: Sendable {
       await supervisor.waitUntilAllRun()
       try await changing.value
       await recovery.waitForHealth()
+      await work.watches.check()
+      watching.cancel()
+      await watching.value
       try await recovery.withEachLeader { try await work.readAll() }
       try await work.checkTrash()
       try await change?.check(after: work)
+      if isolatesLeader, self.plan.hasFaults { try await work.watches.checkWithIsolatedLeader() }
       work.check()
     } else {
       self.transcript.report(

@@ -7,6 +7,7 @@ import Linearizability
 struct Workload: Sendable {
   let people: [Person]
   let transcript: Transcript
+  let watches: WatchWork
   private let files: Observations<TreeModel>
   private let permissions: PermissionWork
   private let keys: KeyWork
@@ -43,6 +44,7 @@ struct Workload: Sendable {
     self.versions = VersionWork(people, transcript, self.lastValue)
     self.restorations = RestorationWork(people, transcript, self.lastValue)
     self.uploads = UploadWork(transcript, self.lastValue)
+    self.watches = WatchWork(people, transcript, self.lastValue)
     self.calls = CallWork(transcript, self.lastValue)
   }
 
@@ -63,6 +65,7 @@ struct Workload: Sendable {
     try await VersionWork.prepare(owner)
     try await RestorationWork.prepare(owner)
     try await UploadWork.prepare(owner)
+    try await WatchWork.prepare(owner)
     try await QuotaWork.prepare(owner)
     try await KeptFolderWork.prepare(owner)
     let work = Workload(people, Transcript(), values)
@@ -111,6 +114,7 @@ struct Workload: Sendable {
     case 356...385: try await self.calls.callProgram(person)
     case 386...395: try await self.versions.replaceAndRestore()
     case 396...403: try await self.restorations.removeAndRestore()
+    case 404...433: try await self.watches.changeAny()
     case 340: try await self.uploads.replaceDuringLongWrite(person)
     default: try await self.perform(self.anyOperation(for: person), by: person)
     }
