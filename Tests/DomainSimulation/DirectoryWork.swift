@@ -7,6 +7,7 @@ struct DirectoryWork: Sendable {
   private let directories: Observations<DirectoryModel>
   private let random = WorldRandom()
 
+  static let listPercent = 10
   private static let parent = "/directories"
   private static let paths = (1...2).map { "\(Self.parent)/\($0)" } + ["\(SharedDirectory.site.rawValue)/directory"]
   private static let names = ["a", "b"]
@@ -26,8 +27,8 @@ struct DirectoryWork: Sendable {
       case 15...34: .ensure
       case 35...54: .discard
       case 55...74: .addFile(name)
-      case 75...89: .removeFile(name)
-      default: .list
+      case (100 - Self.listPercent)...: .list
+      default: .removeFile(name)
       }
     try await self.perform(input, on: self.random.element(of: Self.paths), by: person)
   }

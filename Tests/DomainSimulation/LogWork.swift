@@ -8,6 +8,7 @@ struct LogWork: Sendable {
   private let values: Counter
   private let random = WorldRandom()
 
+  static let readPercent = 40
   private static let directory = "/logs"
   private static let paths = ["1", "2"].map { TreeModel.FilePath(directory: Self.directory, name: $0) }
 
@@ -20,7 +21,7 @@ struct LogWork: Sendable {
 
   func performAny(_ person: Person) async throws {
     let file = self.random.element(of: Self.paths)
-    if self.random.chance(40) { return try await self.read(file, by: person) }
+    if self.random.chance(Self.readPercent) { return try await self.read(file, by: person) }
     let value = self.values.next()
     try await self.files.observe(
       .append(file, value), on: file.description, by: person, isRead: false, outcome: { _ in nil }

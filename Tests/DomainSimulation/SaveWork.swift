@@ -9,6 +9,8 @@ struct SaveWork: Sendable {
   private let values: Counter
   private let random = WorldRandom()
 
+  /// How often a person writes without reading first.
+  static let plainWritePercent = 15
   private static let directory = "/saves"
   private static let path = "\(Self.directory)/file"
 
@@ -20,7 +22,7 @@ struct SaveWork: Sendable {
   static func prepare(_ owner: Client) async throws { try await owner.makeDirectory(self.directory, mode: 0o770) }
 
   func performAny(_ person: Person) async throws {
-    if self.random.chance(15) { return try await self.write(by: person) }
+    if self.random.chance(Self.plainWritePercent) { return try await self.write(by: person) }
     guard let (expected, info) = try await self.read(by: person), self.random.chance(70) else { return }
     // Give other people time to change the file.
     try await Task.sleep(for: .microseconds(self.random.number(0...20_000)))

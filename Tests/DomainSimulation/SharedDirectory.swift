@@ -53,6 +53,9 @@ enum SharedDirectory: String, CaseIterable, Sendable {
     }
   }
 
+  /// The directories that a person may read.
+  static func permitted(to role: Role) -> [SharedDirectory] { self.allCases.filter { $0.right(of: role) != .none } }
+
   var owner: Role { self == .home ? .resident : .owner }
 
   var mode: FileMode {

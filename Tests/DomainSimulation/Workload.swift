@@ -100,39 +100,37 @@ struct Workload: Sendable {
   }
 
   private func performAny(_ person: Person) async throws {
-    switch self.random.number(0...999) {
-    case 0...49: try await self.permissions.performAny(person)
-    case _ where person.role == .anonymous: try await self.perform(self.anyOperation(for: person), by: person)
-    case 50...79: try await self.locks.lockAny(person)
-    case 80...169: try await self.directories.performAny(person)
-    case 170...209: try await self.saves.performAny(person)
-    case 210...269: try await self.logs.performAny(person)
-    // A gateway does not keep what it replaces.
-    case 270...329 where !person.usesGateway: try await self.trash.performAny(person)
-    case 330...339: try await self.uploads.storeReadOnlyFile(person)
-    case 341...355 where person.role != .resident: try await self.keys.performAny(person)
-    case 356...385: try await self.calls.callProgram(person)
-    case 386...395: try await self.versions.replaceAndRestore()
-    case 396...403: try await self.restorations.removeAndRestore()
-    case 404...433: try await self.watches.changeAny()
-    case 340: try await self.uploads.replaceDuringLongWrite(person)
-    default: try await self.perform(self.anyOperation(for: person), by: person)
+    switch self.random.element(of: Activity.choices).adapted(to: person.role, usesGateway: person.usesGateway) {
+    case .files: try await self.perform(self.anyOperation(for: person), by: person)
+    case .permissions: try await self.permissions.performAny(person)
+    case .locks: try await self.locks.lockAny(person)
+    case .directories: try await self.directories.performAny(person)
+    case .saves: try await self.saves.performAny(person)
+    case .logs: try await self.logs.performAny(person)
+    case .trash: try await self.trash.performAny(person)
+    case .readOnlyUploads: try await self.uploads.storeReadOnlyFile(person)
+    case .longWrites: try await self.uploads.replaceDuringLongWrite(person)
+    case .keys: try await self.keys.performAny(person)
+    case .calls: try await self.calls.callProgram(person)
+    case .versions: try await self.versions.replaceAndRestore()
+    case .restorations: try await self.restorations.removeAndRestore()
+    case .watchedFiles: try await self.watches.changeAny()
     }
   }
 
   private func anyOperation(for person: Person) -> TreeModel.Input {
     // Mostly something that is allowed.
-    let permitted = SharedDirectory.allCases.filter { $0.right(of: person.role) != .none }
-    let directory = self.random.element(of: self.random.chance(90) ? permitted : SharedDirectory.allCases)
+    let isPermitted = self.random.chance(FileChoice.permittedPercent)
+    let directory = self.random.element(
+      of: isPermitted ? SharedDirectory.permitted(to: person.role) : SharedDirectory.allCases)
     let file = self.anyFile(in: directory)
     let isReader = directory.right(of: person.role) != .write && self.random.chance(90)
-    switch self.random.number(isReader ? 60...99 : 0...99) {
-    case 0...17: return .write(file, self.lastValue.next())
-    case 18...27: return .create(file, self.lastValue.next())
-    // If the directory is taken back before a lost answer is repeated, an append can happen twice.
-    case 28...39 where directory != .site: return .append(file, self.lastValue.next())
-    case 40...47: return .remove(file, toTrash: self.random.chance(50))
-    case 48...57:
+    switch self.random.element(of: FileChoice.choices(in: directory).filter { !isReader || $0.isRead }) {
+    case .write: return .write(file, self.lastValue.next())
+    case .create: return .create(file, self.lastValue.next())
+    case .append: return .append(file, self.lastValue.next())
+    case .remove: return .remove(file, toTrash: self.random.chance(50))
+    case .rename:
       var other = file
       while other == file { other = self.anyFile(in: self.random.element(of: directory.group)) }
       switch self.random.number(0...9) {
@@ -141,8 +139,8 @@ struct Workload: Sendable {
       case 2...3 where directory != .site: return .link(file, other)
       default: return .rename(file, other, replaces: self.random.chance(70))
       }
-    case 58...70: return .list(file.directory)
-    default: return .read(file)
+    case .list: return .list(file.directory)
+    case .read: return .read(file)
     }
   }
 
