@@ -129,7 +129,8 @@ package final class AncestorCache: Sendable {
     } catch {
       // If a directory above was closed to this process, do not use old copies of its permissions.
       if case .permissionDenied = error { self.forget() }
-      self.noteFailure()
+      // A cancelled call says nothing about the clusters above, and must not make other callers use stale copies.
+      if !Task.isCancelled { self.noteFailure() }
       throw error
     }
   }
