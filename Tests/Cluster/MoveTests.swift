@@ -157,6 +157,33 @@ struct MoveTests {
     }
   }
 
+  @Test("an error names the source if it cannot be read, and the destination if it cannot be written")
+  func errorPaths() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
+      let profile = cluster.profileDirectory + "-ann"
+      try await cluster.btrpc("user", "add", "/ann", "--create-profile", profile)
+      try await cluster.add(1, to: "/site")
+      try await cluster.withClient { client in
+        for directory in ["/d", "/site/open", "/site/closed"] { try await client.makeDirectory(directory) }
+        for directory in ["/d", "/site/open"] {
+          try await client.setAttributes(directory, AttributeChanges(mode: 0o777))
+        }
+        for path in ["/d/small", "/d/sparse"] { try await client.write([1], to: path, mode: 0o600) }
+        try await client.truncate("/d/sparse", to: 64 << 20)
+        try await client.write([UInt8](repeating: 1, count: 2_000_000), to: "/d/large", mode: 0o600)
+        for path in ["/d/readable", "/site/closed/readable"] { try await client.write([1], to: path) }
+      }
+      for (source, directory, named) in [
+        ("/d/small", "/site/open", "/d/small"), ("/d/large", "/site/open", "/d/large"),
+        ("/d/sparse", "/site/open", "/d/sparse"), ("/d/readable", "/site/closed", "/site/closed/readable"),
+      ] {
+        let end = try await Program.run("btrpc", ["mv", "--accept-readers", source, directory, "--profile", profile])
+        #expect(end.status != 0 && end.errors.contains("btrpc: \(named): permission denied"), "\(end)")
+      }
+    }
+  }
+
   @Test("a directory cannot be moved into itself, not even through links, and nothing is copied")
   func intoItself() async throws {
     try await DaemonCluster.with(1) { cluster in

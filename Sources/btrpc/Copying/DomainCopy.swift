@@ -64,8 +64,15 @@ struct CrossClusterMove: Sendable {
           error: BlocktreeError(code: .failedPrecondition, reason: .isDirectory, message: "This is a directory."))
       }
       // Like a rename: an existing link is replaced, not followed, and the old file remains until the copy is complete.
-      info = try await self.client.makeAndRename(destination, inheriting: self.inheritance) {
-        try await self.copy(source, to: $0, &copied)
+      info = try await withErrorPath(destination.text) {
+        try await self.client.makeAndRename(destination, inheriting: self.inheritance) { beside in
+          do {
+            return try await self.copy(source, to: beside, &copied)
+          } catch let failure as PathFailure where failure.path == beside.text {
+            // The user does not know the temporary name.
+            throw PathFailure(path: destination.text, error: failure.error)
+          }
+        }
       }
     } else {
       info = try await self.copy(source, to: destination, &copied)
@@ -166,7 +173,9 @@ struct CrossClusterMove: Sendable {
       _ = try await client.makeFile(path, mode: info.initialCopyMode, unix: unix)
       copy = try await client.setAttributes(path, AttributeChanges(modified: info.modified), followsLink: false)
     } else if info.size <= Self.singleRequestByteCountMax, info.holeByteCount == 0 {
-      let file = try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
+      let file = try await withErrorPath(source.text) {
+        try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
+      }
       guard file.info.version == info.version else { throw Self.changedDuringMoveError(source) }
       copy = try await client.write(file.bytes, to: path, mode, mode: info.initialCopyMode, modified: info.modified)
     } else {
@@ -205,7 +214,9 @@ struct CrossClusterMove: Sendable {
     while offset < info.size {
       var end = info.size
       if keepsHoles {
-        let extent = try await self.client.dataOrHole(in: source.text, at: offset)
+        let extent = try await withErrorPath(source.text) {
+          try await self.client.dataOrHole(in: source.text, at: offset)
+        }
         guard extent.info.version == info.version else { throw Self.changedDuringMoveError(source) }
         end = extent.end
         if extent.isHole {
@@ -216,7 +227,9 @@ struct CrossClusterMove: Sendable {
       }
       while offset < end {
         let count = Int(min(end - offset, Self.singleRequestByteCountMax))
-        let part = try await self.client.readBytes(source.text, at: offset, count: count)
+        let part = try await withErrorPath(source.text) {
+          try await self.client.readBytes(source.text, at: offset, count: count)
+        }
         guard part.info.version == info.version, !part.bytes.isEmpty else { throw Self.changedDuringMoveError(source) }
         try await writer.write(part.bytes)
         offset += UInt64(part.bytes.count)
