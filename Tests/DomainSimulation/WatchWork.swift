@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import BlocktreeSchema
 import Synchronization
 
 /// The guest watches a tree in which the owner changes files. The events must account for each acknowledged change, and
