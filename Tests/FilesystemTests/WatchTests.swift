@@ -209,6 +209,25 @@ struct WatchTests {
     }
   }
 
+  @Test("A watch that continues asks to read a directory again in which a new file has lost its first name")
+  func continuedAfterRenameOfNewFile() async throws {
+    try await InProcessDomain.withTwoFilesystems { _, one, two in
+      try await one.makeDirectory("/a")
+      var position: [UInt8] = []
+      try await RunningWatch.with(one, .init(path("/a"))) { watch in
+        try await one.put("/a/first", [1])
+        try await watch.expect("created /a/first")
+        position = watch.position
+      }
+      // The report with this position could already have shown the name.
+      try await one.put("/a/draft", [1])
+      try await one.move("/a/draft", to: "/a/final")
+      try await RunningWatch.with(two, .init(path("/a"), after: position)) { watch in
+        try await eventually("the names are reported") { watch.events.contains("names /a") }
+      }
+    }
+  }
+
   @Test("A watch says so when changes since its position are unknown")
   func lost() async throws {
     try await InProcessDomain.with { domain in

@@ -203,11 +203,13 @@ private struct Watch {
     var firstVersions: [InodeNumber: Version] = [:]
     for change in batch.changes {
       if change.version == .absent { return true }
-      if firstVersions[change.inode] == nil { firstVersions[change.inode] = change.version }
+      // The first version creates an inode, and removes no name. But its name counts from then on, because a report
+      // can show names that are newer than its position.
+      if change.version > 1, firstVersions[change.inode] == nil { firstVersions[change.inode] = change.version }
     }
     guard firstVersions.count <= Self.resumedInodesMax else { return true }
     return try await self.withConfirmedReads { () async throws(FilesystemError) -> Bool in
-      for (inode, firstVersion) in firstVersions where firstVersion > 1 {
+      for (inode, firstVersion) in firstVersions {
         let file = FileID(generation: self.member.generation, inode: inode)
         guard let record = try await self.filesystem.newestRecord(file) else { return true }
         if record.links.part.version >= firstVersion { return true }
