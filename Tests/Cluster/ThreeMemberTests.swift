@@ -54,6 +54,27 @@ struct ThreeMemberTests {
     }
   }
 
+  @Test("two members form a majority although one needs a snapshot before the leader can commit anything")
+  func majorityNeedsSnapshot() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      let leader = try await cluster.leader()
+      let (behind, lost) = ((leader + 1) % cluster.count, (leader + 2) % cluster.count)
+      await cluster.kill(behind)
+      _ = try await cluster.btrpc("mkdir", "/missed")
+      await cluster.kill(lost)
+      // After a clean stop, the log no longer has the entries that the other member lacks.
+      try await cluster.stop(leader)
+      let countSnapshots = { cluster.logText(leader).ranges(of: "sent a snapshot").count }
+      try await cluster.start(leader)
+      let snapshotCount = countSnapshots()
+      try await cluster.start(behind)
+      try await eventually("the leader sends a snapshot") { countSnapshots() > snapshotCount }
+      _ = try await cluster.btrpc("mkdir", "/missed/below")
+      try await cluster.start(lost)
+      try await cluster.settle()
+    }
+  }
+
   @Test("a cluster replaces a leader that hangs, and the former leader steps down when it runs again")
   func pauseLeader() async throws {
     var random = SeededRandom(for: "pause the leader")

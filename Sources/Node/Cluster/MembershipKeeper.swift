@@ -106,9 +106,11 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     let status = self.cluster.replica.status
     self.connectPeers(status)
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
-    guard status.leadership.role == .leader, self.cluster.replica.readyLeadingTerm != nil,
-      let paths = self.cluster.wantedMembers
-    else { return }
+    guard status.leadership.role == .leader else { return }
+    guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.wantedMembers else {
+      // The leader's first entry may need a member that can continue only from a snapshot.
+      return self.sendSnapshots(&tasks)
+    }
     var wanted: Set<MemberID> = []
     if paths.contains(self.cluster.memberPath) { wanted.insert(self.cluster.replica.member) }
     for path in paths where path != self.cluster.memberPath {
