@@ -428,7 +428,7 @@ package final class SectorCluster: Sendable {
   /// Reads consecutive sectors or tree nodes of a version. Heals damaged ones from other members if possible.
   ///
   /// - Throws: `versionGone` if the version is no longer kept; `dataLoss` if the data on disk is damaged and no other
-  ///   member has a good copy.
+  ///   member sends a good copy; `notServing` if the disk fails to store or return that copy.
   package func read(
     _ file: FileID, level: Int, indexes: Range<UInt64>, version: Version
   ) async throws(SectorError) -> BlockContents {

@@ -82,6 +82,40 @@ struct SectorHealerTests {
     }
   }
 
+  @Test("A member whose disk does not keep a correct copy refuses the read, and does not report data loss")
+  func copyNotKept() async throws {
+    try await ThreeMembers.with { cluster in
+      let inode = try await cluster.writeFile(sectorCount: 2)
+      let sealed = try await cluster.read(inode, at: 0)
+      let first = try #require(sealed[0])
+      for bytes in sealed.values { try cluster.damage(bytes, of: 2) }
+      let group = cluster.members[2].group
+      // Each member sends one block. The first block is damaged again while the second one is fetched.
+      group.setHealer(
+        SectorHealer(store: group.store, peers: { SectorHealer.peers(of: group) }) { blocks, _ in
+          if blocks.map(\.index) == [1] { try cluster.damage(first, of: 2) }
+          return blocks.map { $0.index == blocks.first?.index ? sealed[$0.index] : nil }
+        })
+      await #expect(throws: SectorError.notServing) { _ = try await cluster.read(inode, at: 2) }
+      #expect(try await cluster.read(inode, at: 2) == sealed)
+    }
+  }
+
+  @Test("A block that no member has is reported as lost, also while its repair is paused")
+  func lostRead() async throws {
+    try await ThreeMembers.with { cluster in
+      let inode = try await cluster.writeFile(sectorCount: 2)
+      let bytes = try #require(try await cluster.read(inode, at: 0)[1])
+      for member in 0..<3 { try cluster.damage(bytes, of: member) }
+      cluster.members[2].group.setHealer(try cluster.healer(of: 2))
+      for _ in 0..<2 {
+        await #expect(throws: SectorError.dataLoss(inode.fileID, place: .block(level: 0, index: 1))) {
+          _ = try await cluster.read(inode, at: 2)
+        }
+      }
+    }
+  }
+
   @Test("Two reads that repair different blocks do not wait for each other")
   func reads() async throws {
     try await ThreeMembers.with { cluster in

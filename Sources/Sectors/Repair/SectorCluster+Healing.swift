@@ -47,6 +47,9 @@ extension SectorCluster {
   }
 
   /// Like `SectorStore.readBlocks`, but heals damaged blocks if possible, and retries.
+  ///
+  /// - Throws: `failed` instead of `damaged` if another member sent a correct copy that this one cannot store or read
+  ///   again. The data is not lost, so the caller must try another process. The store keeps running.
   func readHealing(
     inode: UInt64, level: UInt8, indexes: Range<UInt64>, version: UInt64? = nil
   ) async throws(StoreError) -> BlockContents {
@@ -55,14 +58,19 @@ extension SectorCluster {
       do throws(StoreError) {
         return try await self.store.readBlocks(inode: inode, level: level, indexes: indexes, version: version)
       } catch {
-        // Do not retry a block that is damaged again after healing: it has a new version, or the disk is failing.
-        guard case .damaged(let place) = error, case .block(_, _, let first) = place, !healed.contains(place),
+        guard case .damaged(let place) = error, case .block(_, _, let first) = place,
           let healer = self.healer.withLock({ $0 })
         else { throw error }
+        // Do not retry a block that is damaged again after healing: it has a new version, or the disk is failing.
+        guard !healed.contains(place) else {
+          throw healer.hasReceivedCopy(of: place) ? .failed("a repaired block cannot be read") : error
+        }
         // Damaged blocks are often close together, and the later blocks of this read have not been checked yet.
         let end = min(indexes.upperBound, first + UInt64(RepairLimits.blocksMax))
         let places = (first..<max(end, first + 1)).map { DamagePlace.block(inode: inode, level: level, index: $0) }
-        guard await healer.healForRead(places) else { throw error }
+        guard await healer.healForRead(places) else {
+          throw places.contains(where: healer.hasFailedToStoreCopy) ? .failed("a block cannot be repaired") : error
+        }
         healed.formUnion(places)
       }
     }

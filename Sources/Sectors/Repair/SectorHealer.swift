@@ -48,6 +48,8 @@ package final class SectorHealer: Sendable {
     var waitersByHealingPlace: [DamagePlace: [CheckedContinuation<Bool, Never>]] = [:]
     /// Places where healing failed, and the time before which reads must not try to heal them again.
     var retryTimeByPlace: [DamagePlace: ContinuousClock.Instant] = [:]
+    /// Places for which the latest attempt received a correct copy, and whether the store could be repaired with it.
+    var isRepairedByCopiedPlace: [DamagePlace: Bool] = [:]
     var counts = Counts()
   }
 
@@ -94,6 +96,16 @@ package final class SectorHealer: Sendable {
       guard await self.wait(for: place) else { return false }
     }
     return true
+  }
+
+  /// Whether the latest attempt received a correct copy of this place, which is therefore not lost.
+  func hasReceivedCopy(of place: DamagePlace) -> Bool {
+    self.state.withLock { $0.isRepairedByCopiedPlace[place] != nil }
+  }
+
+  /// Whether the latest attempt received a correct copy of this place, but could not repair the store with it.
+  func hasFailedToStoreCopy(of place: DamagePlace) -> Bool {
+    self.state.withLock { $0.isRepairedByCopiedPlace[place] == false }
   }
 
   private enum BeginOutcome { case started, alreadyRunning, paused }
@@ -154,11 +166,17 @@ package final class SectorHealer: Sendable {
       case .needs(let block): wanted[place] = block
       }
     }
-    await self.healFromPeers(wanted, &results)
+    let copied = await self.healFromPeers(wanted, &results)
     let (whole, all) = (results.values.count { $0 == .healed }, results.values.count { !$0.isWhole })
     self.state.withLock { state in
       state.counts.healed += UInt64(whole)
       state.counts.unhealed += UInt64(all)
+      if state.isRepairedByCopiedPlace.count >= RepairLimits.unhealedPlacesMax {
+        state.isRepairedByCopiedPlace.removeAll()
+      }
+      for (place, result) in results {
+        state.isRepairedByCopiedPlace[place] = copied.contains(place) ? result.isWhole : nil
+      }
     }
     return results
   }
@@ -188,7 +206,12 @@ package final class SectorHealer: Sendable {
   }
 
   /// Asks the members in turn for blocks that are still missing.
-  private func healFromPeers(_ all: [DamagePlace: DamagedBlock], _ results: inout [DamagePlace: HealingResult]) async {
+  ///
+  /// - Returns: the places for which a member sent a correct copy.
+  private func healFromPeers(
+    _ all: [DamagePlace: DamagedBlock], _ results: inout [DamagePlace: HealingResult]
+  ) async -> Set<DamagePlace> {
+    var copied: Set<DamagePlace> = []
     var wanted = all
     var isPeerUnreachable = false
     for peer in self.peers() {
@@ -201,6 +224,7 @@ package final class SectorHealer: Sendable {
       }
       for ((place, block), bytes) in zip(blocks, found) {
         guard let bytes else { continue }
+        if UInt32(truncatingIfNeeded: Checksum.of(bytes)) == block.expectedChecksum { copied.insert(place) }
         let healing = await self.put(bytes, block)
         // If this copy failed, another member may have a good one.
         results[place] = healing
@@ -210,6 +234,7 @@ package final class SectorHealer: Sendable {
     for place in wanted.keys where results[place] == nil {
       results[place] = isPeerUnreachable || Task.isCancelled ? .waits(.unreachable) : .lost
     }
+    return copied
   }
 
   private func put(_ bytes: [UInt8], _ block: DamagedBlock) async -> HealingResult {
