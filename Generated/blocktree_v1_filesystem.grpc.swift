@@ -295,6 +295,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "HoldLeases" metadata.
+        public enum HoldLeases: Sendable {
+            /// Request type for "HoldLeases".
+            public typealias Input = Blocktree_V1_HoldLeasesRequest
+            /// Response type for "HoldLeases".
+            public typealias Output = Blocktree_V1_HoldLeasesResponse
+            /// Descriptor for "HoldLeases".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "HoldLeases",
+                type: .bidirectionalStreaming
+            )
+        }
         /// Namespace for "OpenSession" metadata.
         public enum OpenSession: Sendable {
             /// Request type for "OpenSession".
@@ -435,6 +448,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             ChangeExtendedAttribute.descriptor,
             StatFilesystem.descriptor,
             Watch.descriptor,
+            HoldLeases.descriptor,
             OpenSession.descriptor,
             Session.descriptor,
             Grant.descriptor,
@@ -951,6 +965,38 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
+
+        /// Handle the "HoldLeases" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+        /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > 
+        /// > A holder must follow these rules:
+        /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Do not cache that data from an answer that was requested before the recall arrived.
+        /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+        /// >   until the leases have expired.
+        /// > 
+        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > 
+        /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+        /// > PERMISSION_DENIED for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_HoldLeasesResponse` messages.
+        func holdLeases(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_HoldLeasesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_HoldLeasesResponse>
 
         /// Handle the "OpenSession" method.
         ///
@@ -1636,6 +1682,38 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
 
+        /// Handle the "HoldLeases" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+        /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > 
+        /// > A holder must follow these rules:
+        /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Do not cache that data from an answer that was requested before the recall arrived.
+        /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+        /// >   until the leases have expired.
+        /// > 
+        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > 
+        /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+        /// > PERMISSION_DENIED for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_HoldLeasesResponse` messages.
+        func holdLeases(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_HoldLeasesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_HoldLeasesResponse>
+
         /// Handle the "OpenSession" method.
         ///
         /// > Source IDL Documentation:
@@ -2320,6 +2398,39 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws
 
+        /// Handle the "HoldLeases" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+        /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > 
+        /// > A holder must follow these rules:
+        /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Do not cache that data from an answer that was requested before the recall arrived.
+        /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+        /// >   until the leases have expired.
+        /// > 
+        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > 
+        /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+        /// > PERMISSION_DENIED for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - response: A response stream of `Blocktree_V1_HoldLeasesResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func holdLeases(
+            request: GRPCCore.RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Swift.Error>,
+            response: GRPCCore.RPCWriter<Blocktree_V1_HoldLeasesResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
         /// Handle the "OpenSession" method.
         ///
         /// > Source IDL Documentation:
@@ -2746,6 +2857,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchResponse>(),
             handler: { request, context in
                 try await self.watch(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.HoldLeases.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_HoldLeasesRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_HoldLeasesResponse>(),
+            handler: { request, context in
+                try await self.holdLeases(
                     request: request,
                     context: context
                 )
@@ -3452,6 +3574,23 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
             producer: { writer in
                 try await self.watch(
                     request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    public func holdLeases(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_HoldLeasesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_HoldLeasesResponse> {
+        return GRPCCore.StreamingServerResponse<Blocktree_V1_HoldLeasesResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.holdLeases(
+                    request: request.messages,
                     response: writer,
                     context: context
                 )
@@ -4176,6 +4315,43 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "HoldLeases" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+        /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > 
+        /// > A holder must follow these rules:
+        /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Do not cache that data from an answer that was requested before the recall arrived.
+        /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+        /// >   until the leases have expired.
+        /// > 
+        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > 
+        /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+        /// > PERMISSION_DENIED for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_HoldLeasesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func holdLeases<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_HoldLeasesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_HoldLeasesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_HoldLeasesResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_HoldLeasesResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "OpenSession" method.
@@ -5247,6 +5423,52 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
+        /// Call the "HoldLeases" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+        /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > 
+        /// > A holder must follow these rules:
+        /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Do not cache that data from an answer that was requested before the recall arrived.
+        /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+        /// >   until the leases have expired.
+        /// > 
+        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > 
+        /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+        /// > PERMISSION_DENIED for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_HoldLeasesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_HoldLeasesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func holdLeases<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_HoldLeasesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_HoldLeasesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_HoldLeasesResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_HoldLeasesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.bidirectionalStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.HoldLeases.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "OpenSession" method.
         ///
         /// > Source IDL Documentation:
@@ -6261,6 +6483,47 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WatchResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "HoldLeases" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+    /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+    /// > 
+    /// > A holder must follow these rules:
+    /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+    /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+    /// > - Do not cache that data from an answer that was requested before the recall arrived.
+    /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+    /// >   until the leases have expired.
+    /// > 
+    /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+    /// > 
+    /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+    /// > PERMISSION_DENIED for anonymous callers.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func holdLeases<Result>(
+        request: GRPCCore.StreamingClientRequest<Blocktree_V1_HoldLeasesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_HoldLeasesResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.holdLeases(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_HoldLeasesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_HoldLeasesResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -7318,6 +7581,52 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.watch(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "HoldLeases" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+    /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+    /// > 
+    /// > A holder must follow these rules:
+    /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+    /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+    /// > - Do not cache that data from an answer that was requested before the recall arrived.
+    /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+    /// >   until the leases have expired.
+    /// > 
+    /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+    /// > 
+    /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+    /// > PERMISSION_DENIED for anonymous callers.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func holdLeases<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Blocktree_V1_HoldLeasesRequest>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_HoldLeasesResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Blocktree_V1_HoldLeasesRequest>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.holdLeases(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -415,6 +415,81 @@ public nonisolated enum Blocktree_V1_TaskState: SwiftProtobuf.Enum, Swift.CaseIt
 
 }
 
+/// The data that a recall names.
+public nonisolated enum Blocktree_V1_LeaseRecallKind: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// Not set. Forget everything.
+  case unspecified // = 0
+
+  /// The description of the file.
+  case description_ // = 1
+
+  /// The names of the file.
+  case names // = 2
+
+  /// The absence of names in the directories.
+  case absentNames // = 3
+
+  /// The permission to look into the directories. Answer nothing from them until they were read again.
+  case access // = 4
+
+  /// The paths of the directories, and the permission to look into them.
+  case paths // = 5
+
+  /// All descriptions, absent names and permissions from an earlier stream.
+  case allDescriptions // = 6
+
+  /// All names and paths from an earlier stream.
+  case allNames // = 7
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .description_
+    case 2: self = .names
+    case 3: self = .absentNames
+    case 4: self = .access
+    case 5: self = .paths
+    case 6: self = .allDescriptions
+    case 7: self = .allNames
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .description_: return 1
+    case .names: return 2
+    case .absentNames: return 3
+    case .access: return 4
+    case .paths: return 5
+    case .allDescriptions: return 6
+    case .allNames: return 7
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_LeaseRecallKind] = [
+    .unspecified,
+    .description_,
+    .names,
+    .absentNames,
+    .access,
+    .paths,
+    .allDescriptions,
+    .allNames,
+  ]
+
+}
+
 /// Describes a file, directory or symbolic link.
 public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -669,11 +744,22 @@ public nonisolated struct Blocktree_V1_StatRequest: Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {self._known = nil}
 
+  /// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`.
+  public var lease: Blocktree_V1_LeaseRequest {
+    get {_lease ?? Blocktree_V1_LeaseRequest()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseRequest? = nil
 }
 
 /// Answers Stat.
@@ -682,7 +768,7 @@ public nonisolated struct Blocktree_V1_StatResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The description.
+  /// The description. Absent only if `lease` is set, and the directory has no such name.
   public var info: Blocktree_V1_FileInfo {
     get {_info ?? Blocktree_V1_FileInfo()}
     set {_info = newValue}
@@ -692,11 +778,22 @@ public nonisolated struct Blocktree_V1_StatResponse: Sendable {
   /// Clears the value of `info`. Subsequent reads from it will return its default value.
   public mutating func clearInfo() {self._info = nil}
 
+  /// The lease, if it was requested and granted.
+  public var lease: Blocktree_V1_LeaseGrant {
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
 }
 
 /// Asks for one page of a directory.
@@ -731,11 +828,22 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   /// and lists only items that the caller may remove. Earlier releases ignore this field: their entries have no `trash`.
   public var trash: Bool = false
 
+  /// Asks for a lease of the directory. Ignored with `trash`.
+  public var lease: Blocktree_V1_LeaseRequest {
+    get {_lease ?? Blocktree_V1_LeaseRequest()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseRequest? = nil
 }
 
 /// Answers List.
@@ -753,9 +861,21 @@ public nonisolated struct Blocktree_V1_ListResponse: Sendable {
   /// Whether the entries may be outdated; see FileInfo.
   public var isStale: Bool = false
 
+  /// The lease, if it was requested and granted.
+  public var lease: Blocktree_V1_LeaseGrant {
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
+
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
 }
 
 /// A name in a directory.
@@ -2703,195 +2823,201 @@ public nonisolated struct Blocktree_V1_FilesystemServiceSessionRequest: Sendable
 }
 
 /// One operation on a session stream. Limits and errors are those of the call of the same name.
-public nonisolated struct Blocktree_V1_FilesystemOperation: Sendable {
+public nonisolated struct Blocktree_V1_FilesystemOperation: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// Identifies the operation in the answer. The client chooses it.
-  public var id: UInt64 = 0
+  public var id: UInt64 {
+    get {_storage._id}
+    set {_uniqueStorage()._id = newValue}
+  }
 
   /// The request.
-  public var operation: Blocktree_V1_FilesystemOperation.OneOf_Operation? = nil
+  public var operation: OneOf_Operation? {
+    get {return _storage._operation}
+    set {_uniqueStorage()._operation = newValue}
+  }
 
   /// As Stat.
   public var stat: Blocktree_V1_StatRequest {
     get {
-      if case .stat(let v)? = operation {return v}
+      if case .stat(let v)? = _storage._operation {return v}
       return Blocktree_V1_StatRequest()
     }
-    set {operation = .stat(newValue)}
+    set {_uniqueStorage()._operation = .stat(newValue)}
   }
 
   /// As List.
   public var list: Blocktree_V1_ListRequest {
     get {
-      if case .list(let v)? = operation {return v}
+      if case .list(let v)? = _storage._operation {return v}
       return Blocktree_V1_ListRequest()
     }
-    set {operation = .list(newValue)}
+    set {_uniqueStorage()._operation = .list(newValue)}
   }
 
   /// As MakeDirectory.
   public var makeDirectory: Blocktree_V1_MakeDirectoryRequest {
     get {
-      if case .makeDirectory(let v)? = operation {return v}
+      if case .makeDirectory(let v)? = _storage._operation {return v}
       return Blocktree_V1_MakeDirectoryRequest()
     }
-    set {operation = .makeDirectory(newValue)}
+    set {_uniqueStorage()._operation = .makeDirectory(newValue)}
   }
 
   /// As MakeSymbolicLink.
   public var makeSymbolicLink: Blocktree_V1_MakeSymbolicLinkRequest {
     get {
-      if case .makeSymbolicLink(let v)? = operation {return v}
+      if case .makeSymbolicLink(let v)? = _storage._operation {return v}
       return Blocktree_V1_MakeSymbolicLinkRequest()
     }
-    set {operation = .makeSymbolicLink(newValue)}
+    set {_uniqueStorage()._operation = .makeSymbolicLink(newValue)}
   }
 
   /// As ReadSymbolicLink.
   public var readSymbolicLink: Blocktree_V1_ReadSymbolicLinkRequest {
     get {
-      if case .readSymbolicLink(let v)? = operation {return v}
+      if case .readSymbolicLink(let v)? = _storage._operation {return v}
       return Blocktree_V1_ReadSymbolicLinkRequest()
     }
-    set {operation = .readSymbolicLink(newValue)}
+    set {_uniqueStorage()._operation = .readSymbolicLink(newValue)}
   }
 
   /// As MakeLink.
   public var makeLink: Blocktree_V1_MakeLinkRequest {
     get {
-      if case .makeLink(let v)? = operation {return v}
+      if case .makeLink(let v)? = _storage._operation {return v}
       return Blocktree_V1_MakeLinkRequest()
     }
-    set {operation = .makeLink(newValue)}
+    set {_uniqueStorage()._operation = .makeLink(newValue)}
   }
 
   /// Reads at most 1 MiB, in one answer.
   public var read: Blocktree_V1_ReadRequest {
     get {
-      if case .read(let v)? = operation {return v}
+      if case .read(let v)? = _storage._operation {return v}
       return Blocktree_V1_ReadRequest()
     }
-    set {operation = .read(newValue)}
+    set {_uniqueStorage()._operation = .read(newValue)}
   }
 
   /// Writes at most 1 MiB, in one atomic step.
   public var write: Blocktree_V1_WriteRequest {
     get {
-      if case .write(let v)? = operation {return v}
+      if case .write(let v)? = _storage._operation {return v}
       return Blocktree_V1_WriteRequest()
     }
-    set {operation = .write(newValue)}
+    set {_uniqueStorage()._operation = .write(newValue)}
   }
 
   /// As Truncate.
   public var truncate: Blocktree_V1_TruncateRequest {
     get {
-      if case .truncate(let v)? = operation {return v}
+      if case .truncate(let v)? = _storage._operation {return v}
       return Blocktree_V1_TruncateRequest()
     }
-    set {operation = .truncate(newValue)}
+    set {_uniqueStorage()._operation = .truncate(newValue)}
   }
 
   /// As Rename.
   public var rename: Blocktree_V1_RenameRequest {
     get {
-      if case .rename(let v)? = operation {return v}
+      if case .rename(let v)? = _storage._operation {return v}
       return Blocktree_V1_RenameRequest()
     }
-    set {operation = .rename(newValue)}
+    set {_uniqueStorage()._operation = .rename(newValue)}
   }
 
   /// As Remove.
   public var remove: Blocktree_V1_RemoveRequest {
     get {
-      if case .remove(let v)? = operation {return v}
+      if case .remove(let v)? = _storage._operation {return v}
       return Blocktree_V1_RemoveRequest()
     }
-    set {operation = .remove(newValue)}
+    set {_uniqueStorage()._operation = .remove(newValue)}
   }
 
   /// As SetAttributes.
   public var setAttributes: Blocktree_V1_SetAttributesRequest {
     get {
-      if case .setAttributes(let v)? = operation {return v}
+      if case .setAttributes(let v)? = _storage._operation {return v}
       return Blocktree_V1_SetAttributesRequest()
     }
-    set {operation = .setAttributes(newValue)}
+    set {_uniqueStorage()._operation = .setAttributes(newValue)}
   }
 
   /// As StatFilesystem.
   public var statFilesystem: Blocktree_V1_StatFilesystemRequest {
     get {
-      if case .statFilesystem(let v)? = operation {return v}
+      if case .statFilesystem(let v)? = _storage._operation {return v}
       return Blocktree_V1_StatFilesystemRequest()
     }
-    set {operation = .statFilesystem(newValue)}
+    set {_uniqueStorage()._operation = .statFilesystem(newValue)}
   }
 
   /// As OpenFile. The file stays open when the stream ends.
   public var openFile: Blocktree_V1_OpenFileRequest {
     get {
-      if case .openFile(let v)? = operation {return v}
+      if case .openFile(let v)? = _storage._operation {return v}
       return Blocktree_V1_OpenFileRequest()
     }
-    set {operation = .openFile(newValue)}
+    set {_uniqueStorage()._operation = .openFile(newValue)}
   }
 
   /// As KeepFiles.
   public var keepFiles: Blocktree_V1_KeepFilesRequest {
     get {
-      if case .keepFiles(let v)? = operation {return v}
+      if case .keepFiles(let v)? = _storage._operation {return v}
       return Blocktree_V1_KeepFilesRequest()
     }
-    set {operation = .keepFiles(newValue)}
+    set {_uniqueStorage()._operation = .keepFiles(newValue)}
   }
 
   /// As LockFile. Counts as in flight while it waits for the lock.
   public var lockFile: Blocktree_V1_LockFileRequest {
     get {
-      if case .lockFile(let v)? = operation {return v}
+      if case .lockFile(let v)? = _storage._operation {return v}
       return Blocktree_V1_LockFileRequest()
     }
-    set {operation = .lockFile(newValue)}
+    set {_uniqueStorage()._operation = .lockFile(newValue)}
   }
 
   /// As FindFileLock.
   public var findFileLock: Blocktree_V1_FindFileLockRequest {
     get {
-      if case .findFileLock(let v)? = operation {return v}
+      if case .findFileLock(let v)? = _storage._operation {return v}
       return Blocktree_V1_FindFileLockRequest()
     }
-    set {operation = .findFileLock(newValue)}
+    set {_uniqueStorage()._operation = .findFileLock(newValue)}
   }
 
   /// As CloseFiles.
   public var closeFiles: Blocktree_V1_CloseFilesRequest {
     get {
-      if case .closeFiles(let v)? = operation {return v}
+      if case .closeFiles(let v)? = _storage._operation {return v}
       return Blocktree_V1_CloseFilesRequest()
     }
-    set {operation = .closeFiles(newValue)}
+    set {_uniqueStorage()._operation = .closeFiles(newValue)}
   }
 
   /// As ReadExtendedAttributes.
   public var readExtendedAttributes: Blocktree_V1_ReadExtendedAttributesRequest {
     get {
-      if case .readExtendedAttributes(let v)? = operation {return v}
+      if case .readExtendedAttributes(let v)? = _storage._operation {return v}
       return Blocktree_V1_ReadExtendedAttributesRequest()
     }
-    set {operation = .readExtendedAttributes(newValue)}
+    set {_uniqueStorage()._operation = .readExtendedAttributes(newValue)}
   }
 
   /// As ChangeExtendedAttribute.
   public var changeExtendedAttribute: Blocktree_V1_ChangeExtendedAttributeRequest {
     get {
-      if case .changeExtendedAttribute(let v)? = operation {return v}
+      if case .changeExtendedAttribute(let v)? = _storage._operation {return v}
       return Blocktree_V1_ChangeExtendedAttributeRequest()
     }
-    set {operation = .changeExtendedAttribute(newValue)}
+    set {_uniqueStorage()._operation = .changeExtendedAttribute(newValue)}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2942,6 +3068,8 @@ public nonisolated struct Blocktree_V1_FilesystemOperation: Sendable {
   }
 
   public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Answers on a session stream.
@@ -3549,6 +3677,147 @@ public nonisolated struct Blocktree_V1_Task: Sendable {
   fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
+/// Asks for a lease of a directory; see HoldLeases. The caller must be permitted to read and pass the directory.
+///
+/// The process answers without a lease if it does not lead, if another cluster stores the directory, if a path without a
+/// KnownFile leads through a symbolic link, or if the holder has 8,192 leases.
+public nonisolated struct Blocktree_V1_LeaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The holder, as in HoldLeasesRequest.
+  public var holder: Data = Data()
+
+  /// Whether the answer waits until the cluster has stored the lease, so that it is usable.
+  public var waits: Bool = false
+
+  /// For Stat of a directory: whether to lease this directory instead of its parent. The lease covers its description.
+  public var ofDirectoryItself: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A lease of a directory. It covers the names and descriptions in the same answer, with the exceptions below.
+public nonisolated struct Blocktree_V1_LeaseGrant: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The directory. The holder must return its lease when it no longer needs it.
+  public var directory: Blocktree_V1_FileId {
+    get {_directory ?? Blocktree_V1_FileId()}
+    set {_directory = newValue}
+  }
+  /// Returns true if `directory` has been explicitly set.
+  public var hasDirectory: Bool {self._directory != nil}
+  /// Clears the value of `directory`. Subsequent reads from it will return its default value.
+  public mutating func clearDirectory() {self._directory = nil}
+
+  /// Whether the lease covers anything. False until the cluster has stored the lease, which takes one commit.
+  public var isUsable: Bool = false
+
+  /// Whether the lease covers the absence of names. False while other clients change the directory.
+  public var coversAbsentNames: Bool = false
+
+  /// The files whose names the lease does not cover.
+  public var uncoveredNames: [Blocktree_V1_FileId] = []
+
+  /// The files whose descriptions the lease does not cover.
+  public var uncoveredDescriptions: [Blocktree_V1_FileId] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _directory: Blocktree_V1_FileId? = nil
+}
+
+/// A message of a lease holder.
+public nonisolated struct Blocktree_V1_HoldLeasesRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// In the first message: 16 random bytes that identify the holder among those of its principal.
+  public var holder: Data = Data()
+
+  /// In the first message: a directory that the cluster must serve. It selects the cluster.
+  public var path: String = String()
+
+  /// Renews all leases: a number that is higher than in earlier renewals; 0 for no renewal. Renew every second.
+  public var renewal: UInt64 = 0
+
+  /// The directories whose leases end: at most 8,192. Ignore new leases of them until a renewal in this message or a
+  /// later one was answered.
+  public var returned: [Blocktree_V1_FileId] = []
+
+  /// The numbers of recalls whose data the holder has forgotten: at most 8,192.
+  public var confirmed: [UInt64] = []
+
+  /// Whether the holder has forgotten everything. The process then ends all its leases, and the stream.
+  public var ends: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A message for a lease holder.
+public nonisolated struct Blocktree_V1_HoldLeasesResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The data that the holder must forget.
+  public var recalls: [Blocktree_V1_LeaseRecall] = []
+
+  /// The number of the renewal that this message answers; 0 for none. The process may answer only the latest renewal.
+  public var renewal: UInt64 = 0
+
+  /// With `renewal`: how long the leases last, in milliseconds from when the renewal was sent. 0 if the process grants
+  /// no leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
+  public var leaseMs: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Tells a holder to forget data, because it is about to change. The leases of the directories continue.
+public nonisolated struct Blocktree_V1_LeaseRecall: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The number with which the holder confirms the recall.
+  public var number: UInt64 = 0
+
+  /// The kind of data.
+  public var kind: Blocktree_V1_LeaseRecallKind = .unspecified
+
+  /// The file, for the kinds that concern one file.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The leased directories that the recall concerns.
+  public var directories: [Blocktree_V1_FileId] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
@@ -3575,6 +3844,10 @@ nonisolated extension Blocktree_V1_TaskKind: SwiftProtobuf._ProtoNameProviding {
 
 nonisolated extension Blocktree_V1_TaskState: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TASK_STATE_UNSPECIFIED\0\u{1}TASK_STATE_RUNNING\0\u{1}TASK_STATE_WAITING\0\u{1}TASK_STATE_FINISHED\0\u{1}TASK_STATE_CANCELLED\0")
+}
+
+nonisolated extension Blocktree_V1_LeaseRecallKind: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0LEASE_RECALL_KIND_UNSPECIFIED\0\u{1}LEASE_RECALL_KIND_DESCRIPTION\0\u{1}LEASE_RECALL_KIND_NAMES\0\u{1}LEASE_RECALL_KIND_ABSENT_NAMES\0\u{1}LEASE_RECALL_KIND_ACCESS\0\u{1}LEASE_RECALL_KIND_PATHS\0\u{1}LEASE_RECALL_KIND_ALL_DESCRIPTIONS\0\u{1}LEASE_RECALL_KIND_ALL_NAMES\0")
 }
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -3861,7 +4134,7 @@ nonisolated extension Blocktree_V1_KnownFile: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0\u{1}lease\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3873,6 +4146,7 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeSingularBoolField(value: &self.follow) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._known) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
       default: break
       }
     }
@@ -3895,6 +4169,9 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._known {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3903,6 +4180,7 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.follow != rhs.follow {return false}
     if lhs.openFile != rhs.openFile {return false}
     if lhs._known != rhs._known {return false}
+    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3910,7 +4188,7 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3919,6 +4197,7 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
       default: break
       }
     }
@@ -3932,11 +4211,15 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
     try { if let v = self._info {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
     } }()
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
     if lhs._info != rhs._info {return false}
+    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3944,7 +4227,7 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ListRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}cursor\0\u{3}page_size\0\u{3}with_info\0\u{1}known\0\u{1}trash\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}cursor\0\u{3}page_size\0\u{3}with_info\0\u{1}known\0\u{1}trash\0\u{1}lease\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3958,6 +4241,7 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
       case 4: try { try decoder.decodeSingularBoolField(value: &self.withInfo) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._known) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.trash) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
       default: break
       }
     }
@@ -3986,6 +4270,9 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
     if self.trash != false {
       try visitor.visitSingularBoolField(value: self.trash, fieldNumber: 6)
     }
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3996,6 +4283,7 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.withInfo != rhs.withInfo {return false}
     if lhs._known != rhs._known {return false}
     if lhs.trash != rhs.trash {return false}
+    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -4003,7 +4291,7 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ListResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{1}lease\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4014,12 +4302,17 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.nextCursor) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isStale) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.entries.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.entries, fieldNumber: 1)
     }
@@ -4029,6 +4322,9 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if self.isStale != false {
       try visitor.visitSingularBoolField(value: self.isStale, fieldNumber: 3)
     }
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4036,6 +4332,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.entries != rhs.entries {return false}
     if lhs.nextCursor != rhs.nextCursor {return false}
     if lhs.isStale != rhs.isStale {return false}
+    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6724,375 +7021,413 @@ nonisolated extension Blocktree_V1_FilesystemOperation: SwiftProtobuf.Message, S
   public static let protoMessageName: String = _protobuf_package + ".FilesystemOperation"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}stat\0\u{1}list\0\u{3}make_directory\0\u{3}make_symbolic_link\0\u{3}read_symbolic_link\0\u{3}make_link\0\u{1}read\0\u{1}write\0\u{1}truncate\0\u{1}rename\0\u{1}remove\0\u{3}set_attributes\0\u{3}stat_filesystem\0\u{3}open_file\0\u{3}keep_files\0\u{3}lock_file\0\u{3}find_file_lock\0\u{3}close_files\0\u{3}read_extended_attributes\0\u{3}change_extended_attribute\0")
 
+  fileprivate class _StorageClass {
+    var _id: UInt64 = 0
+    var _operation: Blocktree_V1_FilesystemOperation.OneOf_Operation?
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _id = source._id
+      _operation = source._operation
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
-      case 2: try {
-        var v: Blocktree_V1_StatRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .stat(let m) = current {v = m}
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularUInt64Field(value: &_storage._id) }()
+        case 2: try {
+          var v: Blocktree_V1_StatRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .stat(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .stat(v)
+          }
+        }()
+        case 3: try {
+          var v: Blocktree_V1_ListRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .list(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .list(v)
+          }
+        }()
+        case 4: try {
+          var v: Blocktree_V1_MakeDirectoryRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .makeDirectory(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .makeDirectory(v)
+          }
+        }()
+        case 5: try {
+          var v: Blocktree_V1_MakeSymbolicLinkRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .makeSymbolicLink(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .makeSymbolicLink(v)
+          }
+        }()
+        case 6: try {
+          var v: Blocktree_V1_ReadSymbolicLinkRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .readSymbolicLink(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .readSymbolicLink(v)
+          }
+        }()
+        case 7: try {
+          var v: Blocktree_V1_MakeLinkRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .makeLink(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .makeLink(v)
+          }
+        }()
+        case 8: try {
+          var v: Blocktree_V1_ReadRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .read(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .read(v)
+          }
+        }()
+        case 9: try {
+          var v: Blocktree_V1_WriteRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .write(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .write(v)
+          }
+        }()
+        case 10: try {
+          var v: Blocktree_V1_TruncateRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .truncate(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .truncate(v)
+          }
+        }()
+        case 11: try {
+          var v: Blocktree_V1_RenameRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .rename(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .rename(v)
+          }
+        }()
+        case 12: try {
+          var v: Blocktree_V1_RemoveRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .remove(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .remove(v)
+          }
+        }()
+        case 13: try {
+          var v: Blocktree_V1_SetAttributesRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .setAttributes(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .setAttributes(v)
+          }
+        }()
+        case 14: try {
+          var v: Blocktree_V1_StatFilesystemRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .statFilesystem(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .statFilesystem(v)
+          }
+        }()
+        case 15: try {
+          var v: Blocktree_V1_OpenFileRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .openFile(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .openFile(v)
+          }
+        }()
+        case 16: try {
+          var v: Blocktree_V1_KeepFilesRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .keepFiles(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .keepFiles(v)
+          }
+        }()
+        case 17: try {
+          var v: Blocktree_V1_LockFileRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .lockFile(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .lockFile(v)
+          }
+        }()
+        case 18: try {
+          var v: Blocktree_V1_FindFileLockRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .findFileLock(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .findFileLock(v)
+          }
+        }()
+        case 19: try {
+          var v: Blocktree_V1_CloseFilesRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .closeFiles(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .closeFiles(v)
+          }
+        }()
+        case 20: try {
+          var v: Blocktree_V1_ReadExtendedAttributesRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .readExtendedAttributes(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .readExtendedAttributes(v)
+          }
+        }()
+        case 21: try {
+          var v: Blocktree_V1_ChangeExtendedAttributeRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .changeExtendedAttribute(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .changeExtendedAttribute(v)
+          }
+        }()
+        default: break
         }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .stat(v)
-        }
-      }()
-      case 3: try {
-        var v: Blocktree_V1_ListRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .list(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .list(v)
-        }
-      }()
-      case 4: try {
-        var v: Blocktree_V1_MakeDirectoryRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .makeDirectory(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .makeDirectory(v)
-        }
-      }()
-      case 5: try {
-        var v: Blocktree_V1_MakeSymbolicLinkRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .makeSymbolicLink(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .makeSymbolicLink(v)
-        }
-      }()
-      case 6: try {
-        var v: Blocktree_V1_ReadSymbolicLinkRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .readSymbolicLink(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .readSymbolicLink(v)
-        }
-      }()
-      case 7: try {
-        var v: Blocktree_V1_MakeLinkRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .makeLink(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .makeLink(v)
-        }
-      }()
-      case 8: try {
-        var v: Blocktree_V1_ReadRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .read(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .read(v)
-        }
-      }()
-      case 9: try {
-        var v: Blocktree_V1_WriteRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .write(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .write(v)
-        }
-      }()
-      case 10: try {
-        var v: Blocktree_V1_TruncateRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .truncate(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .truncate(v)
-        }
-      }()
-      case 11: try {
-        var v: Blocktree_V1_RenameRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .rename(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .rename(v)
-        }
-      }()
-      case 12: try {
-        var v: Blocktree_V1_RemoveRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .remove(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .remove(v)
-        }
-      }()
-      case 13: try {
-        var v: Blocktree_V1_SetAttributesRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .setAttributes(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .setAttributes(v)
-        }
-      }()
-      case 14: try {
-        var v: Blocktree_V1_StatFilesystemRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .statFilesystem(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .statFilesystem(v)
-        }
-      }()
-      case 15: try {
-        var v: Blocktree_V1_OpenFileRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .openFile(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .openFile(v)
-        }
-      }()
-      case 16: try {
-        var v: Blocktree_V1_KeepFilesRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .keepFiles(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .keepFiles(v)
-        }
-      }()
-      case 17: try {
-        var v: Blocktree_V1_LockFileRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .lockFile(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .lockFile(v)
-        }
-      }()
-      case 18: try {
-        var v: Blocktree_V1_FindFileLockRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .findFileLock(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .findFileLock(v)
-        }
-      }()
-      case 19: try {
-        var v: Blocktree_V1_CloseFilesRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .closeFiles(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .closeFiles(v)
-        }
-      }()
-      case 20: try {
-        var v: Blocktree_V1_ReadExtendedAttributesRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .readExtendedAttributes(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .readExtendedAttributes(v)
-        }
-      }()
-      case 21: try {
-        var v: Blocktree_V1_ChangeExtendedAttributeRequest?
-        var hadOneofValue = false
-        if let current = self.operation {
-          hadOneofValue = true
-          if case .changeExtendedAttribute(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.operation = .changeExtendedAttribute(v)
-        }
-      }()
-      default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.id != 0 {
-      try visitor.visitSingularUInt64Field(value: self.id, fieldNumber: 1)
-    }
-    switch self.operation {
-    case .stat?: try {
-      guard case .stat(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    }()
-    case .list?: try {
-      guard case .list(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    }()
-    case .makeDirectory?: try {
-      guard case .makeDirectory(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    }()
-    case .makeSymbolicLink?: try {
-      guard case .makeSymbolicLink(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    }()
-    case .readSymbolicLink?: try {
-      guard case .readSymbolicLink(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    }()
-    case .makeLink?: try {
-      guard case .makeLink(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    }()
-    case .read?: try {
-      guard case .read(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    }()
-    case .write?: try {
-      guard case .write(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
-    }()
-    case .truncate?: try {
-      guard case .truncate(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
-    }()
-    case .rename?: try {
-      guard case .rename(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
-    }()
-    case .remove?: try {
-      guard case .remove(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
-    }()
-    case .setAttributes?: try {
-      guard case .setAttributes(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
-    }()
-    case .statFilesystem?: try {
-      guard case .statFilesystem(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
-    }()
-    case .openFile?: try {
-      guard case .openFile(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
-    }()
-    case .keepFiles?: try {
-      guard case .keepFiles(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
-    }()
-    case .lockFile?: try {
-      guard case .lockFile(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 17)
-    }()
-    case .findFileLock?: try {
-      guard case .findFileLock(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 18)
-    }()
-    case .closeFiles?: try {
-      guard case .closeFiles(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
-    }()
-    case .readExtendedAttributes?: try {
-      guard case .readExtendedAttributes(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
-    }()
-    case .changeExtendedAttribute?: try {
-      guard case .changeExtendedAttribute(let v)? = self.operation else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 21)
-    }()
-    case nil: break
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._id != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._id, fieldNumber: 1)
+      }
+      switch _storage._operation {
+      case .stat?: try {
+        guard case .stat(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      }()
+      case .list?: try {
+        guard case .list(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      }()
+      case .makeDirectory?: try {
+        guard case .makeDirectory(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      }()
+      case .makeSymbolicLink?: try {
+        guard case .makeSymbolicLink(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      }()
+      case .readSymbolicLink?: try {
+        guard case .readSymbolicLink(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      }()
+      case .makeLink?: try {
+        guard case .makeLink(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      }()
+      case .read?: try {
+        guard case .read(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      }()
+      case .write?: try {
+        guard case .write(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      }()
+      case .truncate?: try {
+        guard case .truncate(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      }()
+      case .rename?: try {
+        guard case .rename(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
+      }()
+      case .remove?: try {
+        guard case .remove(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+      }()
+      case .setAttributes?: try {
+        guard case .setAttributes(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      }()
+      case .statFilesystem?: try {
+        guard case .statFilesystem(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      }()
+      case .openFile?: try {
+        guard case .openFile(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      }()
+      case .keepFiles?: try {
+        guard case .keepFiles(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
+      }()
+      case .lockFile?: try {
+        guard case .lockFile(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 17)
+      }()
+      case .findFileLock?: try {
+        guard case .findFileLock(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 18)
+      }()
+      case .closeFiles?: try {
+        guard case .closeFiles(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
+      }()
+      case .readExtendedAttributes?: try {
+        guard case .readExtendedAttributes(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
+      }()
+      case .changeExtendedAttribute?: try {
+        guard case .changeExtendedAttribute(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 21)
+      }()
+      case nil: break
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_FilesystemOperation, rhs: Blocktree_V1_FilesystemOperation) -> Bool {
-    if lhs.id != rhs.id {return false}
-    if lhs.operation != rhs.operation {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._id != rhs_storage._id {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8020,6 +8355,244 @@ nonisolated extension Blocktree_V1_Task: SwiftProtobuf.Message, SwiftProtobuf._M
     if lhs.bytesTotal != rhs.bytesTotal {return false}
     if lhs.step != rhs.step {return false}
     if lhs.problem != rhs.problem {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_LeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".LeaseRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holder\0\u{1}waits\0\u{3}of_directory_itself\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.holder) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.waits) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.ofDirectoryItself) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.holder.isEmpty {
+      try visitor.visitSingularBytesField(value: self.holder, fieldNumber: 1)
+    }
+    if self.waits != false {
+      try visitor.visitSingularBoolField(value: self.waits, fieldNumber: 2)
+    }
+    if self.ofDirectoryItself != false {
+      try visitor.visitSingularBoolField(value: self.ofDirectoryItself, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_LeaseRequest, rhs: Blocktree_V1_LeaseRequest) -> Bool {
+    if lhs.holder != rhs.holder {return false}
+    if lhs.waits != rhs.waits {return false}
+    if lhs.ofDirectoryItself != rhs.ofDirectoryItself {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_LeaseGrant: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".LeaseGrant"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{3}is_usable\0\u{3}covers_absent_names\0\u{3}uncovered_names\0\u{3}uncovered_descriptions\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._directory) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isUsable) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.coversAbsentNames) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.uncoveredNames) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.uncoveredDescriptions) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._directory {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.isUsable != false {
+      try visitor.visitSingularBoolField(value: self.isUsable, fieldNumber: 2)
+    }
+    if self.coversAbsentNames != false {
+      try visitor.visitSingularBoolField(value: self.coversAbsentNames, fieldNumber: 3)
+    }
+    if !self.uncoveredNames.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.uncoveredNames, fieldNumber: 4)
+    }
+    if !self.uncoveredDescriptions.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.uncoveredDescriptions, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_LeaseGrant, rhs: Blocktree_V1_LeaseGrant) -> Bool {
+    if lhs._directory != rhs._directory {return false}
+    if lhs.isUsable != rhs.isUsable {return false}
+    if lhs.coversAbsentNames != rhs.coversAbsentNames {return false}
+    if lhs.uncoveredNames != rhs.uncoveredNames {return false}
+    if lhs.uncoveredDescriptions != rhs.uncoveredDescriptions {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_HoldLeasesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".HoldLeasesRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holder\0\u{1}path\0\u{1}renewal\0\u{1}returned\0\u{1}confirmed\0\u{1}ends\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.holder) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.renewal) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.returned) }()
+      case 5: try { try decoder.decodeRepeatedUInt64Field(value: &self.confirmed) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.ends) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.holder.isEmpty {
+      try visitor.visitSingularBytesField(value: self.holder, fieldNumber: 1)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 2)
+    }
+    if self.renewal != 0 {
+      try visitor.visitSingularUInt64Field(value: self.renewal, fieldNumber: 3)
+    }
+    if !self.returned.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.returned, fieldNumber: 4)
+    }
+    if !self.confirmed.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.confirmed, fieldNumber: 5)
+    }
+    if self.ends != false {
+      try visitor.visitSingularBoolField(value: self.ends, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_HoldLeasesRequest, rhs: Blocktree_V1_HoldLeasesRequest) -> Bool {
+    if lhs.holder != rhs.holder {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs.renewal != rhs.renewal {return false}
+    if lhs.returned != rhs.returned {return false}
+    if lhs.confirmed != rhs.confirmed {return false}
+    if lhs.ends != rhs.ends {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_HoldLeasesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".HoldLeasesResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}recalls\0\u{1}renewal\0\u{3}lease_ms\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.recalls) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.renewal) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.leaseMs) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.recalls.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.recalls, fieldNumber: 1)
+    }
+    if self.renewal != 0 {
+      try visitor.visitSingularUInt64Field(value: self.renewal, fieldNumber: 2)
+    }
+    if self.leaseMs != 0 {
+      try visitor.visitSingularUInt32Field(value: self.leaseMs, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_HoldLeasesResponse, rhs: Blocktree_V1_HoldLeasesResponse) -> Bool {
+    if lhs.recalls != rhs.recalls {return false}
+    if lhs.renewal != rhs.renewal {return false}
+    if lhs.leaseMs != rhs.leaseMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_LeaseRecall: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".LeaseRecall"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}kind\0\u{3}file_id\0\u{1}directories\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.number) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.directories) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.number != 0 {
+      try visitor.visitSingularUInt64Field(value: self.number, fieldNumber: 1)
+    }
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 2)
+    }
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.directories.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.directories, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_LeaseRecall, rhs: Blocktree_V1_LeaseRecall) -> Bool {
+    if lhs.number != rhs.number {return false}
+    if lhs.kind != rhs.kind {return false}
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.directories != rhs.directories {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

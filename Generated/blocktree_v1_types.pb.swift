@@ -174,6 +174,10 @@ public nonisolated struct Blocktree_V1_OperationId: Sendable {
   /// its retries. A number that is lower than the highest one by 1,024 or more is refused with OPERATION_TOO_OLD.
   public var sequence: UInt64 = 0
 
+  /// For a change of names by a holder of leases: its id, see HoldLeases. The leader may then omit the recalls of names
+  /// and absent names for this holder, which must forget the names in the request before sending it.
+  public var leaseHolder: Data = Data()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -394,7 +398,7 @@ nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".OperationId"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}sequence\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}sequence\0\u{3}lease_holder\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -404,6 +408,7 @@ nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProt
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.session) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.leaseHolder) }()
       default: break
       }
     }
@@ -416,12 +421,16 @@ nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProt
     if self.sequence != 0 {
       try visitor.visitSingularUInt64Field(value: self.sequence, fieldNumber: 2)
     }
+    if !self.leaseHolder.isEmpty {
+      try visitor.visitSingularBytesField(value: self.leaseHolder, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_OperationId, rhs: Blocktree_V1_OperationId) -> Bool {
     if lhs.session != rhs.session {return false}
     if lhs.sequence != rhs.sequence {return false}
+    if lhs.leaseHolder != rhs.leaseHolder {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

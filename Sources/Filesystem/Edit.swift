@@ -11,6 +11,8 @@ struct DirectoryChangeRequest: Sendable {
   let operation: (id: OperationID, principal: TreePath)?
   /// Estimated size of the sectors to commit.
   let estimatedByteCount: Int
+  /// The holder of leases that needs no recall for the names that the request changes.
+  var leaseHolder: LeaseHolderID?
   /// Whether this process finishes the request even if another member leads: see `WriteForwardingVolume`.
   let forwardsCommitToLeader = WriteForwardingVolume.forwardsToLeader
   /// The operation that this request belongs to, if its reads must still be confirmed.
@@ -95,6 +97,8 @@ struct Edit: Sendable {
   /// Whether the commit must fail if it deletes an inode that a program has open. If false, the inode is deleted even
   /// then.
   var failsIfRemovingOpenFile = false
+  /// The holder of leases that has requested all changes of this edit.
+  var leaseHolder: LeaseHolderID?
   /// The new keys of directories and files that this edit rekeys.
   private var newKeys: [FileID: FileKey] = [:]
   /// Sessions of the completed operations, with their owners.
@@ -428,6 +432,7 @@ struct Edit: Sendable {
     var commit = Commit()
     commit.operations = self.operations
     commit.requiredLocks = self.requiredLocks
+    commit.leaseHolder = self.leaseHolder
     commit.failsOnOpenRemovals = self.failsIfRemovingOpenFile
     let drafts = self.drafts.values.sorted { $0.fileID < $1.fileID }
     let kept = drafts.filter { !$0.isRemoved }

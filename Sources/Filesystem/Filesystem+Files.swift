@@ -614,7 +614,8 @@ extension Filesystem {
       _ change: FileContentIO.ChangedContent
     ) async throws(FilesystemError) -> FileInfo? {
       let request = DirectoryChangeRequest(
-        operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change)
+        operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
+        leaseHolder: self.request.leaseHolder
       ) {
         edit throws(FilesystemError) in
         edit.caller = self.request.caller

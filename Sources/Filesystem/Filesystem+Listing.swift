@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
-internal import Sectors
+package import Sectors
 package import Trust
 
 extension Filesystem {
@@ -24,11 +24,12 @@ extension Filesystem {
   ///     leaves out entries that were removed meanwhile or that the caller may not see. It can even be empty.
   ///   - inTrash: whether to list only removed entries that are still in the trash. The caller needs permission to
   ///     remove them.
+  ///   - lease: asks for a lease of the directory.
   /// - Returns: the entries, and the cursor of the next page. Only an empty cursor means that the list has ended.
   package func list(
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
-    for caller: CallerIdentity
-  ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool) {
+    lease: LeaseRequest? = nil, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
     var start: DirectoryCursor?
     if !cursor.isEmpty {
       start = DirectoryCursor(bytes: cursor)
@@ -69,6 +70,7 @@ extension Filesystem {
     var entries: [ListedEntry] = []
     entries.reserveCapacity(page.entries.count)
     var byteCount = 0
+    var next = page.next
     for entry in page.entries {
       var listed = ListedEntry(name: entry.name, fileID: entry.fileID, type: entry.type, info: nil)
       if inTrash, let name = TrashName(entry.name) {
@@ -94,11 +96,17 @@ extension Filesystem {
       }
       byteCount += listed.byteCount
       if byteCount > Self.listingPageByteCountMax, let last = entries.last {
-        return (entries, known.directory?.cursor(after: last.name, before: entry.name)?.bytes ?? [], isStale)
+        next = known.directory?.cursor(after: last.name, before: entry.name)
+        break
       }
       entries.append(listed)
     }
-    return (entries, page.next?.bytes ?? [], isStale)
+    var grant: LeaseGrant?
+    if let lease {
+      grant = await self.grant(
+        lease, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
+    }
+    return (entries, next?.bytes ?? [], isStale, grant)
   }
 
   /// Estimated size limit of a page, in bytes.

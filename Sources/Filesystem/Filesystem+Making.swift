@@ -87,7 +87,9 @@ extension Filesystem {
       return try await self.nilIfRemoved([parent]) { () throws(FilesystemError) in
         let fileID = try await self.numbers.next(in: volume)
         let sectorSize = volume.sectorSize
-        let change = DirectoryChangeRequest(operation: request.identifiedOperation, estimatedByteCount: sectorSize) {
+        let change = DirectoryChangeRequest(
+          operation: request.identifiedOperation, estimatedByteCount: sectorSize, leaseHolder: request.leaseHolder
+        ) {
           edit throws(FilesystemError) in
           edit.caller = request.caller
           try await edit.requireSameName(parent, place.parentName)
@@ -117,7 +119,9 @@ extension Filesystem {
   ) async throws(FilesystemError) -> FileInfo {
     try await self.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       let (parent, name, place) = try await self.resolveParentAndName(path, for: request.caller, follow: false)
-      let change = DirectoryChangeRequest(operation: request.identifiedOperation, estimatedByteCount: byteCount) {
+      let change = DirectoryChangeRequest(
+        operation: request.identifiedOperation, estimatedByteCount: byteCount, leaseHolder: request.leaseHolder
+      ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller
         try await edit.requireSameName(parent, place.parentName)

@@ -55,7 +55,8 @@ extension Filesystem {
         return .some(item)
       }
       let removal = DirectoryChangeRequest(
-        operation: request.identifiedOperation, estimatedByteCount: self.sectors.sectorSize
+        operation: request.identifiedOperation, estimatedByteCount: self.sectors.sectorSize,
+        leaseHolder: request.leaseHolder
       ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller

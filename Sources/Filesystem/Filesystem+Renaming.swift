@@ -157,7 +157,8 @@ extension Filesystem {
     _ rename: Rename, alone others: [InodeState], _ request: OperationContext
   ) async throws(FilesystemError) -> InodeRecord? {
     let change = DirectoryChangeRequest(
-      operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize
+      operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize,
+      leaseHolder: request.leaseHolder
     ) { edit throws(FilesystemError) in
       edit.caller = request.caller
       return try await self.performRename(rename, &edit)

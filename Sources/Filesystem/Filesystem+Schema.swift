@@ -39,6 +39,7 @@ extension OperationContext {
     do { try self.init(caller: caller, operation: OperationID(operation)) } catch {
       throw .invalid(field: error.field)
     }
+    if !operation.leaseHolder.isEmpty { self.leaseHolder = try LeaseHolderID(request: operation.leaseHolder, caller) }
   }
 
   init(_ caller: CallerIdentity, _ header: Blocktree_V1_WriteHeader) throws(FilesystemError) {

@@ -334,10 +334,13 @@ package final class Filesystem: Sendable {
       }
       var byteCount = 0
       let unconfirmedTerm = requests[responses.count].confirmation?.unconfirmedTerm
+      // Requests of a lease holder get their own commit. A recall for its own change could wait for that change.
+      let leaseHolder = requests[responses.count].leaseHolder
       let group = requests[responses.count...].prefix { request in
         byteCount += request.estimatedByteCount
         return byteCount <= SectorLimits.commitByteCountMax / 2
           && request.confirmation?.unconfirmedTerm == unconfirmedTerm && !request.mayBeStale
+          && request.leaseHolder == leaseHolder
       }
       // A request that exceeds the limit is performed alone.
       let taken = group.isEmpty ? requests[responses.count...responses.count] : group
@@ -411,6 +414,7 @@ package final class Filesystem: Sendable {
       case performed(FileID?)
     }
     var edit = Edit(self, caller: .anonymous)
+    edit.leaseHolder = requests.first?.leaseHolder
     do throws(FilesystemError) { try await edit.openDirectory(directory) } catch {
       return error.isConflict ? nil : .done(requests.map { _ in .failure(error) })
     }

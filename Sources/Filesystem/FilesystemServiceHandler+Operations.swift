@@ -55,6 +55,9 @@ extension FilesystemServiceHandler {
   package func stat(
     request: Blocktree_V1_StatRequest, context: ServerContext
   ) async throws -> Blocktree_V1_StatResponse {
+    if request.hasLease, !request.follow, request.openFile.isEmpty {
+      return try await self.performCall(request, context, self.statWithLease(_:_:))
+    }
     let info = try await self.performCall(request, context, self.stat(_:_:))
     return .with { $0.info = info.message }
   }
@@ -65,13 +68,15 @@ extension FilesystemServiceHandler {
     let pageSizeMax = 1_000
     let pageSize = Int(request.pageSize)
     guard pageSize <= pageSizeMax else { throw .tooLarge("page_size", limit: pageSizeMax, found: pageSize) }
+    let lease = request.hasLease && !request.trash ? try self.filesystem.beginLeasedRead(request.lease, caller) : nil
     let page = try await self.filesystem.list(
       FileReference(request), after: Array(request.cursor), count: pageSize == 0 ? pageSizeMax : pageSize,
-      withInfo: request.withInfo, inTrash: request.trash, for: caller)
+      withInfo: request.withInfo, inTrash: request.trash, lease: lease, for: caller)
     return .with {
       $0.entries = page.entries.map(\.message)
       $0.nextCursor = Data(page.next)
       $0.isStale = page.isStale
+      if let grant = page.grant { $0.lease = grant.message }
     }
   }
 

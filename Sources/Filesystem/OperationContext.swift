@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
-internal import Sectors
+package import Sectors
 package import Trust
 
 /// The caller of an operation, and the operation's id.
 package struct OperationContext: Sendable {
   package let caller: CallerIdentity
   package var operation: OperationID?
+  /// The holder of leases that has forgotten the names in this request; nil for none.
+  package var leaseHolder: LeaseHolderID?
   /// Whether no earlier attempt of the operation can have been applied.
   package var isFirstAttempt = false
   /// Which replaced files go to the trash.

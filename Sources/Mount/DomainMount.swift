@@ -41,6 +41,9 @@ package struct DomainMount: Sendable {
   /// How to copy the files to this machine, for times without a connection; nil for no copies. Must be nil with
   /// ``decryptsLocally``.
   package var offline: OfflineMountOptions?
+  /// Whether to cache names and attributes under leases. Only for a mount without ``cacheTime``, ``offline`` and
+  /// ``decryptsLocally``.
+  package var usesLeases = true
   package var cacheTime = Duration.zero
   package var cacheSize = MemoryCacheSize.standard
   /// The user ids that the mount shows for principals, by their paths. ``Ownership`` says how other owners are shown.
@@ -108,8 +111,10 @@ package struct DomainMount: Sendable {
     _ = try await client.listPage(self.root.description, count: 1)
     if self.storesLocalOwners, !self.isReadOnly { try await self.requireUnixAttributeSupport(client) }
     let device = try await FUSEMount.make(at: self.mountPoint, options)
+    let usesLeases = self.usesLeases && self.cacheTime == .zero && caller != .anonymous
+    let leases = usesLeases ? MountLeases(client, root: self.root, self.cacheSize, backgroundWork) : nil
     let filesystem = MountedTree(
-      ClientTree(client, backgroundWork), treeOptions, backgroundWork,
+      ClientTree(client, backgroundWork, leases: leases), treeOptions, backgroundWork, kernelCache: device,
       tellKernel: { await device.notifyOnThreadPool($0) }, note: note
     )
     try await self.run(filesystem, backgroundWork, device, client, ready)
@@ -149,6 +154,7 @@ package struct DomainMount: Sendable {
     _ offlineStatus: (@Sendable () -> OfflineStatus)?, _ ready: () throws -> Void
   ) async -> Result<Void, any Error> {
     async let _ = filesystem.flushAndRecoverPeriodically()
+    async let _ = filesystem.holdLeases()
     do {
       try ready()
       let counted = CountedFilesystem(filesystem, user: getuid(), offlineStatus: offlineStatus)

@@ -11,6 +11,14 @@ package enum InjectedMountFault: String, CaseIterable, Hashable, Sendable {
   case ignoreSyncFlag
   /// A kept folder tries changes although it knows that no process can be reached.
   case changeKeptFolders
+  /// The cache answers although its leases have expired.
+  case answerFromExpiredLeases
+  /// The cache keeps its data when the stream of its leases ends.
+  case keepLeasesOfLostStream
+  /// An answer is cached although a recall has overtaken it.
+  case cacheOvertakenAnswers
+  /// The cache keeps a name that the mount itself changes.
+  case keepNamesOfOwnChanges
   /// A fault of an earlier version: a kept file that was replaced could not be read until the new one was copied.
   case dropReplacedCopies
 

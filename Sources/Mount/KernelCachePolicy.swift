@@ -3,10 +3,9 @@
 internal import FUSE
 private import Glibc
 
-/// Decides how long the kernel may cache names and attributes.
+/// Decides how long the kernel may cache names and attributes that no lease covers.
 ///
-/// By default it may not cache them. Each time a program looks at a name or at attributes, the domain is asked, so that
-/// all machines see the same. With a lease on a file, more caching would be possible here.
+/// By default it may not cache them, so that all machines see the same.
 struct KernelCachePolicy: Hashable, Sendable {
   /// How long an answer is valid, from the moment before it was requested.
   private let validity: Duration

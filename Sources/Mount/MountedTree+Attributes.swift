@@ -10,6 +10,11 @@ extension MountedTree {
   /// Describes the present state of a file, even if it was renamed or has no name.
   func describe(_ node: FUSENode) async throws -> FileInfo {
     await self.waitForWrites(node)
+    if let leases = self.tree.leases, let file = self.state.withLock({ $0.nodes.file(node) }),
+      let info = leases.cachedInfo(of: file)
+    {
+      return info
+    }
     var isNameless = false
     // Try each known name, even if the file is open, because such lookups can share a batch.
     for _ in 0..<MountLimits.knownNamesPerFileMax {
@@ -43,7 +48,7 @@ extension MountedTree {
     var former: FileInfo?
     for opening in openings where former == nil { former = await opening.reader.wholeFileInfo }
     // The kernel may have the contents cached, and needs these attributes to read them.
-    if former == nil, self.kernelCachePolicy.allowsCaching {
+    if former == nil, self.kernelCachePolicy.allowsCaching || self.tree.leases != nil {
       former = self.state.withLock { $0.files.latestInfo(node) }
     }
     if var info = former {
@@ -124,9 +129,11 @@ extension MountedTree {
   /// - Parameter asked: the moment before the description was requested.
   func reply(_ info: FileInfo, _ node: FUSENode, asked: ContinuousClock.Instant) async throws -> FUSEReply {
     let target = info.type == .symbolicLink ? try await self.linkTarget(info, try self.path(of: node)) : nil
+    let leased = self.hasUnflushedWrites(node) ? nil : self.kernelLeases?.lendAttributes(info, of: node)
     return .attributes(
       self.attributesForReply(info, linkTarget: target),
-      validFor: max(self.kernelCachePolicy.remainingValidity(since: asked), self.tree.guaranteedUnchangedDuration))
+      validFor: max(
+        self.kernelCachePolicy.remainingValidity(since: asked), self.tree.guaranteedUnchangedDuration, leased ?? .zero))
   }
 
   /// Handles `chmod`, `chown`, `truncate` and `utimensat`.

@@ -41,6 +41,11 @@ extension MountedTree {
     if let entries = self.state.withLock({ $0.metadataCache.entries(of: node, at: .now) }) {
       return OpenDirectoryListing(entries)
     }
+    if let directory = self.reference(to: node),
+      let entries = self.tree.leases?.withCache({ $0.entries(of: directory, at: $1) })
+    {
+      return OpenDirectoryListing(entries)
+    }
     return try await self.requestListing(of: node)
   }
 
@@ -125,8 +130,10 @@ extension MountedTree {
 
   /// The entry that the kernel may cache for a listed name, which saves a lookup; nil if it would be useless or wrong.
   private func cacheableEntry(_ listed: DirectoryEntry, in directory: FUSENode) -> FUSEEntry? {
-    guard self.kernelCachePolicy.allowsCaching, let name = try? PathComponent(listed.name) else { return nil }
+    guard self.kernelCachePolicy.allowsCaching || self.kernelLeases != nil, let name = try? PathComponent(listed.name)
+    else { return nil }
     let place = EntryName(directory, name)
+    if let info = self.leasedInfo(at: place) ?? nil { return self.leasedEntry(info, at: place) }
     // This mount may have changed the name since it was listed.
     guard
       case .file(let info, let named, let described)? = self.state.withLock({ $0.metadataCache.answer(place, at: .now) }

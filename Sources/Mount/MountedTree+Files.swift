@@ -81,8 +81,9 @@ extension MountedTree {
   /// needs no new permission check, because this version was readable when the kernel got it. A partly cached file does
   /// not qualify, because its rest may be gone by now.
   private func openCached(_ node: FUSENode) -> FUSEOpenReply? {
+    let leased = self.state.withLock { $0.nodes.file(node) }.flatMap { self.tree.leases?.cachedInfo(of: $0) }
     let info = self.state.withLock { state -> FileInfo? in
-      guard let file = state.nodes.file(node), let known = state.metadataCache.info(of: file, at: .now)?.info,
+      guard let file = state.nodes.file(node), let known = leased ?? state.metadataCache.info(of: file, at: .now)?.info,
         state.nodes.hasAllPages(of: node, version: known.version, byteCount: known.size)
       else { return nil }
       return known

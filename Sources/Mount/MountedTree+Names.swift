@@ -11,6 +11,10 @@ extension MountedTree {
   func lookUp(_ place: EntryName) async throws -> FUSEEntry {
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.waitForWrites(node) }
     do {
+      if let leased = self.leasedInfo(at: place) {
+        guard let info = leased else { throw MountErrno(ENOENT) }
+        if let entry = self.leasedEntry(info, at: place) { return entry }
+      }
       if let known = try await self.cachedEntry(at: place) { return known }
       return try await self.entryFromDomain(at: place)
     } catch {
@@ -52,7 +56,9 @@ extension MountedTree {
         info.id, isDirectory: info.type == .directory, mode: attributes.mode, byteCount: info.size,
         linkTarget: linkTarget, at: place)
     }
-    return self.kernelCachePolicy.makeEntry(node, attributes, named: asked, described: described ?? asked)
+    var entry = self.kernelCachePolicy.makeEntry(node, attributes, named: asked, described: described ?? asked)
+    self.lend(&entry, info, at: place)
+    return entry
   }
 
   /// Creates a file with `make`, and replies with its entry.
@@ -126,6 +132,7 @@ extension MountedTree {
     try await self.storeBeforeReplacing(place, newPlace)
     await self.registerOpeningsInDomain(newPlace)
     let (node, file) = (self.state.withLock { $0.nodes.node(at: place) }, self.file(at: place))
+    try await self.prepareMove(from: place, to: newPlace)
     try await self.inheritingFormerAccess(node, at: newPlace) {
       let asked = ContinuousClock.now
       try await self.pendingRenames.trackRename {
@@ -161,6 +168,8 @@ extension MountedTree {
   }
 
   private func exchange(_ place: EntryName, with other: EntryName) async throws -> FUSEReply {
+    try await self.prepareMove(from: place, to: other)
+    try await self.prepareMove(from: other, to: place)
     do {
       try await self.tree.exchange(try self.path(of: place), with: try self.path(of: other))
     } catch let error as BlocktreeError where error.reason == .alreadyExists {

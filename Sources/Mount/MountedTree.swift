@@ -43,8 +43,8 @@ package struct MountedTreeOptions: Sendable {
   }
 }
 
-/// A directory of a domain as a folder. The mount answers each request of the kernel by asking the domain, or from its
-/// cache if ``MountedTreeOptions/cacheTime`` permits that.
+/// A directory of a domain as a folder. The mount answers each request of the kernel by asking the domain, or from
+/// memory if a lease or ``MountedTreeOptions/cacheTime`` permits that.
 ///
 /// Writes of a program are buffered for up to a second, together with the mode and times that it sets meanwhile. When
 /// the program closes the file or calls `fsync`, the call stores them and reports errors. With
@@ -79,6 +79,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let backgroundWork: BackgroundWork
   let linkTranslator: LinkTargetTranslator
   let kernelCachePolicy: KernelCachePolicy
+  /// Nil if the kernel caches nothing under leases.
+  let kernelLeases: KernelLeases?
   /// Written bytes that are not stored yet.
   let pendingWriteByteCount: MemoryUsage
   /// Memory for cached data of the domain: contents that were read ahead, small files, directory listings, names and
@@ -93,17 +95,20 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
 
   /// - Parameters:
   ///   - backgroundWork: finishes work that programs do not wait for.
+  ///   - kernelCache: the kernel's cache, if it may keep the data that the tree's leases cover.
   ///   - tellKernel: notifies the kernel of changes that it did not make, and returns when it has processed them.
   ///   - note: called with each error that a person may have to look into, with the path of the file.
   package init(
     _ tree: Tree, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
+    kernelCache: (any KernelCache)? = nil,
     tellKernel: @escaping @Sendable (FUSENotification) async -> Void, note: @escaping @Sendable (String) -> Void
   ) {
     self.tree = tree
     self.options = options
     self.backgroundWork = backgroundWork
     self.pendingWriteByteCount = MemoryUsage(max: options.cacheSize.pendingWriteByteCountMax)
-    self.cacheMemoryUsage = MemoryUsage(max: options.cacheSize.readAheadByteCountMax)
+    self.kernelLeases = tree.leases.flatMap { leases in kernelCache.map { KernelLeases(leases, $0) } }
+    self.cacheMemoryUsage = tree.leases?.memoryUsage ?? MemoryUsage(max: options.cacheSize.readAheadByteCountMax)
     self.kernelCachePolicy = KernelCachePolicy(options.cacheTime, judges: options.storesLocalOwners)
     self.linkTranslator = LinkTargetTranslator(root: options.mountedDirectory, folder: options.mountPoint)
     let known = MetadataCache(options.cacheTime, countMax: options.cacheSize.cachedMetadataCountMax)
@@ -163,7 +168,10 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   }
 
   package func reply(to request: FUSERequest) async -> FUSEReply {
-    await self.withProgressTracking(request) { await self.answer(request) }
+    await self.withProgressTracking(request) {
+      guard let kernelLeases else { return await self.answer(request) }
+      return await kernelLeases.answering(request) { await self.answer(request) }
+    }
   }
 
   private func answer(_ request: FUSERequest) async -> FUSEReply {
@@ -178,7 +186,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       if case .lookup = request.operation, case .entry(let entry) = reply {
         self.state.withLock { state in
           state.files.recordRequest(entry.node, by: request.callingThreadID, at: .now)
-          if !self.kernelCachePolicy.allowsCaching {
+          if entry.attributesValidFor == .zero {
             state.recentLookups.recordLookup(entry, by: request.callingThreadID, at: .now)
           }
         }

@@ -28,15 +28,19 @@ extension Node {
     // A revoked member may still send messages, but no snapshot that would replace this process's store.
     var snapshots = configuration
     snapshots.admits = { cluster.isMember($0) && !inbox.isRefusedAsLeader(cluster.member(at: $0.path)) }
+    // The cluster keeps this closure, which must not keep the cluster.
+    let askFormatLevel: SectorCluster.FormatLevelQuery = {
+      [weak cluster, weak connections = parts.connections, run = context.run] path, addresses in
+      guard let cluster, let connections else { throw SectorError.notServing }
+      return try await connections.introduceReturningIdentity(MemberIdentity(of: cluster, run), to: path, at: addresses)
+        .supportedFormatLevel
+    }
+    cluster.provideFormatLevels(by: askFormatLevel)
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
         cluster, upkeep: parts.scrub, release: Release.version, clock: { WallClock.milliseconds() },
-        askFormatLevel: { path, addresses in
-          try await parts.connections.introduceReturningIdentity(
-            MemberIdentity(of: cluster, context.run), to: path, at: addresses
-          ).supportedFormatLevel
-        }
+        askFormatLevel: askFormatLevel
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
       },

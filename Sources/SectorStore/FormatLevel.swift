@@ -17,6 +17,9 @@ package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   /// The first level that allows limits on space.
   package static let quotas = FormatLevel.largeDirectories
 
+  /// The first level whose members all respect the leases of clients.
+  package static let leases = FormatLevel.largeDirectories
+
   /// The highest level that this release supports.
   package static let newest = FormatLevel.largeDirectories
 

@@ -26,6 +26,9 @@ package struct Commit: Sendable {
   /// Whether a filesystem service commits these operations on behalf of other callers. Only such a service may set
   /// this.
   package var isForOtherCallers = false
+  /// The holder of leases that has requested all changes of names in this commit, and needs no recall for them. It is
+  /// not sent to other processes.
+  package var leaseHolder: LeaseHolderID?
 
   package init() {}
 

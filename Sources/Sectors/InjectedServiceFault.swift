@@ -13,6 +13,8 @@ package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   case replaceNewFiles
   // Faults in locks
   case forgetLocksOnFailover, restartFencingTokens, endLocksEarly, grantConflictingLocks
+  // Faults in leases
+  case forgetLeasesOnFailover, ignoreUnconfirmedRecalls, leaseChangingFiles, endLeasesWithStream
   // Faults in permissions
   case writeWithoutPermission, passClosedDirectories, changeNamesWithoutPermission, listTrashOfOthers
   case admitRemovedCallers, openVersionsOfClosedFiles

@@ -43,6 +43,7 @@ extension SectorCluster {
     var proposals: Result<[ProposedCommit], SectorError>
     let count: Int
     var departed: [TreePath] = []
+    var announcement: LeaseTable.Announcement?
     let span: RecordedSpan?
     var log: RecordedSpan?
   }
@@ -91,6 +92,7 @@ extension SectorCluster {
         commit.noteRefusal(in: &refused)
       }
     }
+    begun.announcement = await self.recallLeases(for: &staged, in: term)
     let proposals = self.signAndPropose(staged, of: commits, by: committer)
     for (commit, item) in zip(commits, proposals) {
       switch item {
@@ -113,6 +115,7 @@ extension SectorCluster {
     case .failure(let error): return Array(repeating: .failure(error), count: begun.count)
     }
     let finished = await self.finish(proposals)
+    if let announcement = begun.announcement { self.leases.end(announcement) }
     begun.log?.end()
     let outcomes = await self.confirmRefusals(finished)
     self.updateReadConfirmation(outcomes)

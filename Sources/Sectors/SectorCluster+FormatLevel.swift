@@ -90,7 +90,7 @@ extension SectorCluster {
   }
 
   /// Throws unless all other members support a level. Asks them at the same time.
-  private func requireSupport(
+  func requireSupport(
     of level: FormatLevel, by membership: Membership, ask: @escaping FormatLevelQuery
   ) async throws(FormatLevelError) {
     let others = membership.members.filter { $0 != self.replica.member }

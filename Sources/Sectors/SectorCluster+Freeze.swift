@@ -86,6 +86,7 @@ extension SectorCluster {
   /// - Throws: `invalid` with the field `state` if the present state does not allow it, see ``Freeze/set(_:by:)``.
   ///   `busy` if the cluster should retire while clients still hold locks here, because other clients could lock the
   ///   copies at the same time. These locks are no longer renewed, so a retry succeeds once their leases have ended.
+  ///   The same holds for clients that cache directories, because they would not learn of changes to the copies.
   package func setFreeze(_ state: FreezeState, by process: TreePath) async throws(SectorError) {
     guard self.generation != .root else { throw .invalid(field: "generation") }
     let term = try await self.requireLeadingTerm()
@@ -96,6 +97,7 @@ extension SectorCluster {
       if clusterState.freeze.state != .retired {
         clusterState.locks.acceptsLeaseRenewals = state != .retired
         if state == .retired, clusterState.locks.hasLeases(at: self.monotonicNow()) { return .failure(.busy) }
+        if state == .retired, self.leases.hasLeases { return .failure(.busy) }
       }
       var change = Change()
       change.facts = [new.fact]

@@ -69,6 +69,7 @@ extension SectorCluster {
     let freeze: Freeze
     let locks: LeaderLockTable
     let openInodes: OpenInodes
+    let leaseSummaries: [LeaseHolderID: LeaseSummary]
     if self.state.withLock({ $0.term == term }) { return }
     do throws(StoreError) {
       counts = try Self.inodeCounts(self.store)
@@ -80,6 +81,8 @@ extension SectorCluster {
         storedLocks, term: term, lastToken: try Self.storedNumber(self.store, FencingTokens.factKey),
         at: self.monotonicNow())
       openInodes = OpenInodes(isMarked: try Self.hasOpenInodesMark(in: self.store), at: self.monotonicNow())
+      leaseSummaries =
+        InjectedServiceFault.forgetLeasesOnFailover.isEnabled ? [:] : try LeaseSummary.all(in: self.store)
     } catch {
       throw self.error(error)
     }
@@ -96,6 +99,7 @@ extension SectorCluster {
       state.retired = []
       state.locks = locks
       state.openInodes = openInodes
+      self.leases.begin(term: term, inheriting: leaseSummaries)
     }
   }
 

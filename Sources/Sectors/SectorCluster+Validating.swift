@@ -32,6 +32,8 @@ extension SectorCluster {
     var credentialPaths: [FileID: TreePath] = [:]
     /// The acceptance digests of the records, in the order of the commit; empty until they are signed.
     var acceptanceDigests: ArraySlice<Digest32> = []
+    /// The effects of the commit on data that clients may have cached.
+    var cachedDataChanges: [CachedDataChange] = []
     /// The changes in flight that the validation relies on.
     let pendingDependencies: PendingDependencies
   }
@@ -119,6 +121,7 @@ extension SectorCluster {
       try self.requireAllowedFormat(of: record)
       let old = presentInodes[record.fileID] ?? NewestInode(record: nil, unfinished: [])
       try await self.validateRecord(record, over: old, by: committer, policy, view, &accepted)
+      accepted.cachedDataChanges += CachedDataChange.all(from: old.record, to: record, by: commit.leaseHolder)
     }
     for file in commit.removals {
       guard let old = presentInodes[file]?.record else {
@@ -126,6 +129,7 @@ extension SectorCluster {
       }
       try policy.authorizeRemoval(of: old)
       accepted.removed[file] = old.version
+      accepted.cachedDataChanges += CachedDataChange.all(from: old, to: nil, by: commit.leaseHolder)
       if old.attributes.part.type == .file { accepted.removedFiles.append(file) }
       if old.attributes.part.type == .credential { accepted.removedCredentials.insert(file) }
       accepted.inodeCountChange -= 1

@@ -68,6 +68,10 @@ package final class SectorCluster: Sendable {
   package let credentials: CredentialIndex
   /// The latest changes of inodes, for watches.
   package let changeFeed: ChangeFeed
+  /// The leases of clients that cache names and descriptions, while this member leads.
+  package let leases: LeaseKeeper
+  /// Whether all members know leases.
+  let leaseSupport = Mutex(LeaseSupport())
   /// Confirmed principals of other clusters. Discovery adds them.
   package let remotePrincipals: RemotePrincipals
   /// Signatures that this process has already verified.
@@ -169,6 +173,7 @@ package final class SectorCluster: Sendable {
     self.credentials = CredentialIndex(home: self.home.directory)
     self.changeFeed = ChangeFeed(
       incarnation: self.incarnation.number.rawValue, after: store.status().appliedIndex.rawValue)
+    self.leases = LeaseKeeper(self.replica, generation: generation, now: uptime)
     self.state = Mutex(
       State(
         nextInode: counts.nextInode, generations: GenerationAllocator(next: nextGeneration), inodeCount: counts.inodes,
@@ -180,7 +185,10 @@ package final class SectorCluster: Sendable {
       of: Violation.self, bufferingPolicy: .bufferingNewest(Self.latestProtocolViolationsMax))
     self.protocolViolations = violations
     var observer = ReplicaDriver.Observer()
-    observer.changed = { change.yield() }
+    observer.changed = { [weak self] in
+      self?.leases.interruptUnlessLeading()
+      change.yield()
+    }
     observer.violated = { violation.yield($0) }
     observer.applied = { [weak self] entries in
       self?.updateCredentialIndex(entries)

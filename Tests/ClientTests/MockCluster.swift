@@ -491,6 +491,13 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .with { $0.generation = UInt64(self.index + 1) }
   }
 
+  func holdLeases(
+    request: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>,
+    response: Writer<Blocktree_V1_HoldLeasesResponse>, context: ServerContext
+  ) async throws {
+    throw self.unimplemented
+  }
+
   func watch(
     request: Blocktree_V1_WatchRequest, response: Writer<Blocktree_V1_WatchResponse>, context: ServerContext
   ) async throws {

@@ -138,7 +138,8 @@ final class ClusterCaller: Sendable {
       case .openFile: self.openFileIDs
       case .largeChange: self.largeChangeIDs
       }
-    let id = try await self.operationID(from: ids, timeout: timeout, &clusterCallState)
+    var id = try await self.operationID(from: ids, timeout: timeout, &clusterCallState)
+    if let holder = LeaseHolder.idForOwnChange { id?.leaseHolder = holder }
     var wasRepeated = false
     do {
       return try await attempt(id, &clusterCallState, &wasRepeated)

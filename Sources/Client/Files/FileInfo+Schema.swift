@@ -174,3 +174,11 @@ extension AttributeChanges {
     if let trash { request.trash = trash.message }
   }
 }
+
+extension DirectoryPage {
+  init(_ message: Blocktree_V1_ListResponse) throws {
+    self.init(
+      entries: try message.entries.map { try DirectoryEntry($0) },
+      nextCursor: message.nextCursor.isEmpty ? nil : Array(message.nextCursor), isStale: message.isStale)
+  }
+}

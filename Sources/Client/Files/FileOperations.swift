@@ -97,9 +97,7 @@ extension FileOperations {
         $0.withInfo = includesInfo
       })
     guard case .list(let page) = response.result else { throw BlocktreeError.malformedAnswer("list") }
-    return DirectoryPage(
-      entries: try page.entries.map { try DirectoryEntry($0) },
-      nextCursor: page.nextCursor.isEmpty ? nil : Array(page.nextCursor), isStale: page.isStale)
+    return try DirectoryPage(page)
   }
 
   /// All entries of a directory, in no particular order. An entry that exists throughout is listed exactly once, even

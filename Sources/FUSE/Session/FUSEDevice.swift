@@ -2,16 +2,25 @@
 
 private import Glibc
 private import NIOPosix
+private import Synchronization
 
 /// The kernel's end of one mount: an open `/dev/fuse`. When its last reference is gone, or its ``FUSESession`` has
 /// ended, the mount is dead, and programs that use it get ENOTCONN.
 package final class FUSEDevice: Sendable {
   let descriptor: Int32
+  private let expiresNames = Atomic(false)
 
   /// Closes the descriptor when the object is deallocated.
   init(takingOwnershipOf descriptor: Int32) { self.descriptor = descriptor }
 
   deinit { close(self.descriptor) }
+
+  /// Whether the kernel knows ``FUSENotification/expiredName(_:in:)``, from Linux 6.5 on. False before its first request.
+  package var canExpireNames: Bool { self.expiresNames.load(ordering: .relaxed) }
+
+  func noteFeatures(_ features: KernelFeatures) {
+    self.expiresNames.store(features.contains(.expiresNames), ordering: .relaxed)
+  }
 
   /// Lets the kernel know that requests are no longer answered.
   func end() {
@@ -33,6 +42,13 @@ package final class FUSEDevice: Sendable {
   @discardableResult
   package func notifyOnThreadPool(_ notification: FUSENotification) async -> Int32 {
     (try? await NIOThreadPool.singleton.runIfActive { self.notify(notification) }) ?? EIO
+  }
+
+  /// Sends notifications in order from another thread, and returns when all are done.
+  package func notifyOnThreadPool(_ notifications: [FUSENotification]) async {
+    try? await NIOThreadPool.singleton.runIfActive {
+      for notification in notifications { _ = self.notify(notification) }
+    }
   }
 
   /// Returns 0 or an `errno`; ENOENT if the kernel no longer waits for the answer.

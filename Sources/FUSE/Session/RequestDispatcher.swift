@@ -59,6 +59,7 @@ final class RequestDispatcher: Sendable {
       return
     }
     self.state.withLock { $0.supportsMmapWithDirectIO = agreement.features.contains(.mmapWithDirectIO) }
+    self.replyDevice.noteFeatures(offer.features)
     _ = self.replyDevice.send(KernelReply(unique: unique, agreement))
   }
 

@@ -17,8 +17,10 @@ package enum FUSENotification: Hashable, Sendable {
   /// The protocol has no such message. But when the kernel gets bytes for its cache, it first extends the file to their
   /// end. So it is given the last byte from an address that it cannot read, which leaves the cache unchanged.
   case size(FUSENode, UInt64)
-  /// A name must be looked up again.
+  /// A name must be looked up again. The kernel forgets it, and unmounts disks that are mounted there.
   case name([UInt8], in: FUSENode)
+  /// A name must be checked at its next use. Without ``FUSEDevice/canExpireNames``, this acts like ``name(_:in:)``.
+  case expiredName([UInt8], in: FUSENode)
   /// A name was removed. Programs that watch the directory are told.
   case deletion(of: [UInt8], FUSENode, in: FUSENode)
 
@@ -26,7 +28,7 @@ package enum FUSENotification: Hashable, Sendable {
   var code: Int32 {
     switch self {
     case .attributes, .contents: 2
-    case .name: 3
+    case .name, .expiredName: 3
     case .size: 4
     case .deletion: 6
     case .names: 8
@@ -49,10 +51,11 @@ package enum FUSENotification: Hashable, Sendable {
       bytes.append(native: max(byteCount, 1) - 1)
       bytes.append(native: UInt32(1))
       bytes.appendZeros(4)
-    case .name(let name, let directory):
+    case .name(let name, let directory), .expiredName(let name, let directory):
       bytes.append(native: directory.rawValue)
       bytes.append(native: UInt32(clamping: name.count))
-      bytes.appendZeros(4)
+      // The flag FUSE_EXPIRE_ONLY.
+      bytes.append(native: UInt32(self == .name(name, in: directory) ? 0 : 1))
       bytes += name
       bytes.append(0)
     case .deletion(let name, let node, let directory):

@@ -40,6 +40,8 @@ struct KernelFeatures: OptionSet, Hashable {
   /// The filesystem clears set-id bits. Otherwise, the kernel would ask for capabilities before each write.
   static let filesystemClearsSetID = KernelFeatures(rawValue: 1 << 28)
   static let extendedInitMessage = KernelFeatures(rawValue: 1 << 30)
+  /// The kernel can expire a name without forgetting it. The filesystem need not ask for this.
+  static let expiresNames = KernelFeatures(rawValue: 1 << 35)
   /// Files that bypass the page cache can still be mapped into memory.
   static let mmapWithDirectIO = KernelFeatures(rawValue: 1 << 36)
 }

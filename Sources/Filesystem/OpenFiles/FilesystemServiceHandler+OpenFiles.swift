@@ -24,12 +24,14 @@ extension FilesystemServiceHandler {
     guard request.creates || !request.exclusive else { throw .invalid(field: "exclusive") }
     var creation: OpenFiles.Creation?
     if request.creates {
+      let context = try OperationContext(caller, request.hasOperation ? request.operation : nil)
       creation = OpenFiles.Creation(
         mode: try Mode(
           request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o644),
         unix: try UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
         isExclusive: request.exclusive,
-        operation: try OperationContext(caller, request.hasOperation ? request.operation : nil).operation)
+        operation: context.operation)
+      creation?.leaseHolder = context.leaseHolder
     }
     let opened = try await self.openFiles.open(
       path, writes: request.writes, creation: creation, owner: owner, after: Array(request.proof), for: caller,

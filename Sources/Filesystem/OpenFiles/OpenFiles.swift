@@ -127,6 +127,8 @@ package final class OpenFiles: Sendable {
     package let operation: OperationID?
     /// The Unix owner, group and mode, which only machines that mount the domain use; nil for none.
     package let unix: UnixAttributes?
+    /// See ``OperationContext/leaseHolder``.
+    var leaseHolder: LeaseHolderID?
 
     package init(
       mode: Mode, unix: UnixAttributes? = nil, isExclusive: Bool = false, operation: OperationID? = nil
@@ -209,7 +211,9 @@ package final class OpenFiles: Sendable {
     _ path: some FileReferenceConvertible, writes: Bool, _ creation: Creation?, for caller: CallerIdentity
   ) async throws(FilesystemError) -> ClusterRegisteredFile {
     guard let creation else { return try await self.findExistingFile(path, writes: writes, for: caller) }
-    let request = OperationContext(caller: caller, operation: creation.operation)
+    var context = OperationContext(caller: caller, operation: creation.operation)
+    context.leaseHolder = creation.leaseHolder
+    let request = context
     return try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }
       if !creation.isExclusive {

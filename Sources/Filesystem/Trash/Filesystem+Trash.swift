@@ -102,7 +102,8 @@ extension Filesystem {
     // The name is too long for the trash. Delete the file, because these programs cannot request that themselves.
     if trashName.encodedName == nil, request.minimumAgeForTrash > 0 || request.defaultSecondsInTrash > 0 { return nil }
     let removal = DirectoryChangeRequest(
-      operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize
+      operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize,
+      leaseHolder: request.leaseHolder
     ) {
       edit throws(FilesystemError) in
       edit.caller = request.caller

@@ -9,15 +9,19 @@ internal import Trust
 package struct ClientTree: DomainTree {
   private var client: Client
   private let backgroundWork: BackgroundWork
+  package let leases: MountLeases?
 
-  package init(_ client: Client, _ backgroundWork: BackgroundWork) {
+  /// - Parameter leases: nil to ask the domain each time.
+  package init(_ client: Client, _ backgroundWork: BackgroundWork, leases: MountLeases? = nil) {
+    self.leases = leases
     self.client = client
     self.client.reopensFiles = true
     self.backgroundWork = backgroundWork
   }
 
   package func describe(_ path: PathAndFileID) async throws -> FileInfo {
-    try await self.client.at(path).stat(path.description, followsLink: false)
+    if let leases { return try await leases.describe(path) }
+    return try await self.client.at(path).stat(path.description, followsLink: false)
   }
 
   package func read(_ path: PathAndFileID, count: Int) async throws -> FileBytes {
@@ -27,21 +31,39 @@ package struct ClientTree: DomainTree {
   package func list(
     _ directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool
   ) async throws -> DirectoryPage {
-    try await self.client.at(directory).listPage(directory.description, from: cursor, includesInfo: includesInfo)
+    if let leases { return try await leases.list(directory, after: cursor, includesInfo: includesInfo) }
+    return try await self.client.at(directory).listPage(directory.description, from: cursor, includesInfo: includesInfo)
+  }
+
+  /// Changes names, and keeps the cache right; see ``MountLeases/changeNames(_:result:_:)``.
+  private func changeNames<Value>(
+    _ paths: PathAndFileID..., result: (Value) -> LeaseCache.OwnChangeResult = { _ in .unknown },
+    _ change: () async throws -> Value
+  ) async throws -> Value {
+    guard let leases else { return try await change() }
+    return try await leases.changeNames(paths, result: result, change)
+  }
+
+  private func addName(_ path: PathAndFileID, _ change: () async throws -> FileInfo) async throws -> FileInfo {
+    try await self.changeNames(path, result: { .named($0) }, change)
   }
 
   package func makeDirectory(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
-    try await self.client.at(path).makeDirectory(path.description, mode: mode, unix: unix)
+    try await self.addName(path) {
+      try await self.client.at(path).makeDirectory(path.description, mode: mode, unix: unix)
+    }
   }
 
   package func makeFile(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
-    try await self.client.at(path).makeFile(path.description, mode: mode, unix: unix)
+    try await self.addName(path) { try await self.client.at(path).makeFile(path.description, mode: mode, unix: unix) }
   }
 
   package func makeSymbolicLink(_ path: PathAndFileID, to target: String, unix: UnixAttributes?) async throws
     -> FileInfo
   {
-    try await self.client.at(path).makeSymbolicLink(path.description, to: target, unix: unix)
+    try await self.addName(path) {
+      try await self.client.at(path).makeSymbolicLink(path.description, to: target, unix: unix)
+    }
   }
 
   package func readSymbolicLink(_ path: PathAndFileID) async throws -> String {
@@ -49,24 +71,32 @@ package struct ClientTree: DomainTree {
   }
 
   package func makeLink(_ path: PathAndFileID, to existing: PathAndFileID) async throws -> FileInfo {
-    try await self.client.at(existing, path).makeLink(path.description, to: existing.description)
+    try await self.addName(path) {
+      try await self.client.at(existing, path).makeLink(path.description, to: existing.description)
+    }
   }
 
   // Programs save a new version of a file beside the old one, and then rename it. The new file must get the old one's
   // group and access list.
 
   package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
-    try await self.client.at(path, newPath)
-      .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
+    try await self.changeNames(path, newPath) {
+      _ = try await self.client.at(path, newPath)
+        .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
+    }
   }
 
   package func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws {
-    try await self.client.at(path, other).exchange(
-      path.description, with: other.description, inheriting: .groupAndAccessList)
+    try await self.changeNames(path, other) {
+      _ = try await self.client.at(path, other).exchange(
+        path.description, with: other.description, inheriting: .groupAndAccessList)
+    }
   }
 
   package func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws {
-    try await self.client.at(path).remove(path.description, kind)
+    try await self.changeNames(path, result: { _ in .removed }) {
+      try await self.client.at(path).remove(path.description, kind)
+    }
   }
 
   package func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo {
@@ -105,9 +135,14 @@ package struct ClientTree: DomainTree {
   }
 
   package func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> ClientFile {
-    let file = try await self.client.open(
-      path, writes: writes, creating: creation?.mode, unix: creation?.unix,
-      isExclusive: creation?.isExclusive ?? false)
+    func open() async throws -> OpenFile {
+      try await self.client.open(
+        path, writes: writes, creating: creation?.mode, unix: creation?.unix,
+        isExclusive: creation?.isExclusive ?? false)
+    }
+    guard let creation else { return ClientFile(try await open(), self.backgroundWork) }
+    let file = try await self.changeNames(
+      path, result: { creation.isExclusive ? .named($0.info) : .opened($0.info) }, open)
     return ClientFile(file, self.backgroundWork)
   }
 

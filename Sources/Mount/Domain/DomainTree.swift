@@ -39,6 +39,8 @@ package protocol DomainTree: Sendable {
   ) async throws -> FileInfo
   /// How long all files will certainly stay as they are. Then the kernel need not ask for attributes before each read.
   var guaranteedUnchangedDuration: Duration { get }
+  /// The leases under which the tree caches names and descriptions; nil if it has none.
+  var leases: MountLeases? { get }
   /// The free space where a path is stored.
   func filesystemStatus(_ path: PathAndFileID) async throws -> FilesystemStatus
 
@@ -59,6 +61,7 @@ extension DomainFile {
 
 extension DomainTree {
   package var guaranteedUnchangedDuration: Duration { .zero }
+  package var leases: MountLeases? { nil }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File {
     try await self.open(path, writes: writes, creation: nil)

@@ -4,8 +4,8 @@ internal import Sectors
 internal import ServiceLifecycle
 internal import Transport
 
-/// Removes the locks of holders that no longer report, and files without a name that no client has open, while this
-/// process leads its cluster.
+/// Removes the locks and leases of holders that no longer report, and files without a name that no client has open,
+/// while this process leads its cluster.
 struct StaleLockCleanup: ServiceLifecycle.Service {
   let cluster: SectorCluster
 
@@ -16,6 +16,7 @@ struct StaleLockCleanup: ServiceLifecycle.Service {
       while (try? await ProcessWideTimer.next(every: Self.interval)) != nil {
         // After a failure, the next round or the next leader continues.
         while self.cluster.isLeading, !Task.isCancelled, (try? await self.cluster.removeExpiredLocks()) ?? false {}
+        self.cluster.leases.removeExpired()
         while self.cluster.isLeading, !Task.isCancelled, (try? await self.cluster.removeUnlinkedFiles()) ?? false {}
       }
     }

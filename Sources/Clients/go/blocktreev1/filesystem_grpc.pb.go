@@ -133,6 +133,22 @@ type FilesystemServiceClient interface {
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
 	// for other calls. PERMISSION_DENIED for anonymous callers.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
+	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+	// confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+	//
+	// A holder must follow these rules:
+	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+	//   - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+	//   - Do not cache that data from an answer that was requested before the recall arrived.
+	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+	//     until the leases have expired.
+	//
+	// Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+	//
+	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+	// PERMISSION_DENIED for anonymous callers.
+	HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error)
 	// Opens a session, whose operation ids make retries safe. Only for principals.
 	OpenSession(ctx context.Context, in *FilesystemServiceOpenSessionRequest, opts ...grpc.CallOption) (*FilesystemServiceOpenSessionResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
@@ -452,6 +468,37 @@ func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
 	return m, nil
 }
 
+func (c *filesystemServiceClient) HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/HoldLeases", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &filesystemServiceHoldLeasesClient{stream}
+	return x, nil
+}
+
+type FilesystemService_HoldLeasesClient interface {
+	Send(*HoldLeasesRequest) error
+	Recv() (*HoldLeasesResponse, error)
+	grpc.ClientStream
+}
+
+type filesystemServiceHoldLeasesClient struct {
+	grpc.ClientStream
+}
+
+func (x *filesystemServiceHoldLeasesClient) Send(m *HoldLeasesRequest) error {
+	return x.ClientStream.SendMsg(m)
+}
+
+func (x *filesystemServiceHoldLeasesClient) Recv() (*HoldLeasesResponse, error) {
+	m := new(HoldLeasesResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func (c *filesystemServiceClient) OpenSession(ctx context.Context, in *FilesystemServiceOpenSessionRequest, opts ...grpc.CallOption) (*FilesystemServiceOpenSessionResponse, error) {
 	out := new(FilesystemServiceOpenSessionResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/OpenSession", in, out, opts...)
@@ -462,7 +509,7 @@ func (c *filesystemServiceClient) OpenSession(ctx context.Context, in *Filesyste
 }
 
 func (c *filesystemServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Session", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Session", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -675,6 +722,22 @@ type FilesystemServiceServer interface {
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
 	// for other calls. PERMISSION_DENIED for anonymous callers.
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
+	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
+	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
+	// confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+	//
+	// A holder must follow these rules:
+	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
+	//   - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+	//   - Do not cache that data from an answer that was requested before the recall arrived.
+	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
+	//     until the leases have expired.
+	//
+	// Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+	//
+	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
+	// PERMISSION_DENIED for anonymous callers.
+	HoldLeases(FilesystemService_HoldLeasesServer) error
 	// Opens a session, whose operation ids make retries safe. Only for principals.
 	OpenSession(context.Context, *FilesystemServiceOpenSessionRequest) (*FilesystemServiceOpenSessionResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
@@ -793,6 +856,9 @@ func (UnimplementedFilesystemServiceServer) StatFilesystem(context.Context, *Sta
 }
 func (UnimplementedFilesystemServiceServer) Watch(*WatchRequest, FilesystemService_WatchServer) error {
 	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedFilesystemServiceServer) HoldLeases(FilesystemService_HoldLeasesServer) error {
+	return status.Errorf(codes.Unimplemented, "method HoldLeases not implemented")
 }
 func (UnimplementedFilesystemServiceServer) OpenSession(context.Context, *FilesystemServiceOpenSessionRequest) (*FilesystemServiceOpenSessionResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method OpenSession not implemented")
@@ -1226,6 +1292,32 @@ func (x *filesystemServiceWatchServer) Send(m *WatchResponse) error {
 	return x.ServerStream.SendMsg(m)
 }
 
+func _FilesystemService_HoldLeases_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(FilesystemServiceServer).HoldLeases(&filesystemServiceHoldLeasesServer{stream})
+}
+
+type FilesystemService_HoldLeasesServer interface {
+	Send(*HoldLeasesResponse) error
+	Recv() (*HoldLeasesRequest, error)
+	grpc.ServerStream
+}
+
+type filesystemServiceHoldLeasesServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceHoldLeasesServer) Send(m *HoldLeasesResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func (x *filesystemServiceHoldLeasesServer) Recv() (*HoldLeasesRequest, error) {
+	m := new(HoldLeasesRequest)
+	if err := x.ServerStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func _FilesystemService_OpenSession_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FilesystemServiceOpenSessionRequest)
 	if err := dec(in); err != nil {
@@ -1520,6 +1612,12 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 			StreamName:    "Watch",
 			Handler:       _FilesystemService_Watch_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "HoldLeases",
+			Handler:       _FilesystemService_HoldLeases_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "Session",

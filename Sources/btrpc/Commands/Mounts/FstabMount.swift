@@ -22,7 +22,7 @@ package struct FstabMount: Sendable {
   // MARK: Options
 
   /// The options of `btrpc mount` without a value, for an error message.
-  private static let flags = "sealed, keep, async_close, allow_other, local_users"
+  private static let flags = "sealed, keep, async_close, allow_other, local_users, no_leases"
   /// The options of `btrpc mount` that take a value, with `_` for `-`, and whether the value is a file.
   private static let valueOptions = [
     "profile": true, "log": true, "owners": true, "cache": false, "cache_size": false, "keep_size": false,
@@ -80,6 +80,7 @@ package struct FstabMount: Sendable {
       case "exec", "noexec": runsPrograms = option == "exec"
       case "symfollow", "nosymfollow": followsLinks = option == "symfollow"
       case "sealed": self.arguments.append("--sealed")
+      case "no_leases": self.arguments.append("--no-leases")
       case "keep": self.arguments.append("--keep")
       case "async_close": self.arguments.append("--async")
       default: try self.parseOption(option, isSloppy: isSloppy)

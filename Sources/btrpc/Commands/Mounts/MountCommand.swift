@@ -17,7 +17,7 @@ package struct MountCommand: AsyncParsableCommand {
     abstract: "Mount a directory of the domain as a folder that every program can use.",
     usage: """
       btrpc mount [--read-only] [--sealed] [--async] [--allow-other] [--cache <seconds>] [--cache-size <mebibytes>]
-                  [--keep [--keep-size <gibibytes>]] [--owners <file>] [--foreground] [--log <file>]
+                  [--keep [--keep-size <gibibytes>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
                   [--local-users [--suid] [--dev]] <path> <folder>
       btrpc mount --forget <path>
       btrpc mount --list
@@ -35,10 +35,13 @@ package struct MountCommand: AsyncParsableCommand {
       input/output error. The folder works again as soon as a process can be reached. Errors are written to a log \
       file, with the path of the file.
 
-      By default, a process is asked each time a program looks up a name. With --cache, names and attributes are \
-      cached for the given number of seconds. That is faster, but changes made elsewhere show up that late, and \
-      programs on two machines can overwrite each other's changes. Use it only if no other machine changes the \
-      directory.
+      The mount caches names and attributes under leases: a change made elsewhere waits until this mount has forgotten \
+      the former state. So programs never see stale data. With --no-leases, a process is asked each time. Use that in \
+      a virtual machine that may be paused.
+
+      With --cache, names and attributes are cached for the given number of seconds instead, also where the domain \
+      grants no leases. Changes made elsewhere show up that late, and programs on two machines can overwrite each \
+      other's changes.
 
       A mount holds at most 256 MiB of file data in memory, or as much as --cache-size says.
 
@@ -119,10 +122,13 @@ package struct MountCommand: AsyncParsableCommand {
   @Flag(help: "Let all users of this machine use the folder, with your permissions.")
   var allowOther = false
 
+  @Flag(help: "Ask a process each time, instead of caching names and attributes under leases.")
+  var noLeases = false
+
   @Option(
     name: .customLong("cache"),
     help: ArgumentHelp(
-      "Cache names and attributes for this many seconds. Changes made elsewhere show up that "
+      "Cache names and attributes for this many seconds, without leases. Changes made elsewhere show up that "
         + "late.", valueName: "seconds"))
   var cacheSeconds = 0.0
 
@@ -294,6 +300,7 @@ package struct MountCommand: AsyncParsableCommand {
     (mount.storesLocalOwners, mount.obeysSetID, mount.allowsDevices) = (self.storesLocalOwners, self.suid, self.dev)
     (mount.allowsExecution, mount.allowsSymbolicLinks) = (!self.noexec, !self.nosymfollow)
     mount.offline = kept.map { OfflineMountOptions($0, configuration) }
+    mount.usesLeases = !self.noLeases
     mount.cacheTime = .seconds(self.cacheSeconds)
     mount.cacheSize = MemoryCacheSize(mebibytes: self.cacheSize)
     if let ownersFile { mount.userIDs = try OwnersFile(contentsOf: ownersFile).users }

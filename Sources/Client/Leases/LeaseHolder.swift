@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import FoundationEssentials
+internal import GRPCCore
+internal import SwiftProtobuf
+private import Synchronization
+internal import Transport
+package import Trust
+
+/// Holds leases at the leader of one cluster: renews them, passes recalls to a cache, and follows the leader.
+///
+/// The stream is open only while the cache is in use. After it breaks, the holder opens another one with the same id,
+/// so that changes need not wait until its leases have expired.
+package final class LeaseHolder: Sendable {
+  private struct State {
+    var id = LeaseHolder.makeID()
+    var isWanted = false
+    /// Whether the leases must end, and the holder get another id.
+    var mustRestart = false
+    /// The present stream's requests; nil without a stream.
+    var stream: LeaseRequestQueue?
+  }
+
+  /// The id for the operation that this task performs within ``withOwnChange(_:)``.
+  @TaskLocal static var idForOwnChange: Data?
+
+  static let renewalInterval = Duration.seconds(1)
+  /// The holder stops using its leases this much earlier than the leader expects, because clocks run at different
+  /// speeds, and the kernel rounds its times up.
+  static let safetyMargin = Duration.milliseconds(250)
+  /// The pause after a cluster has refused leases.
+  private static let pauseAfterRefusal = Duration.seconds(5)
+  /// The pause after a process did not know the call.
+  private static let pauseForEarlierRelease = Duration.seconds(60)
+  /// The first and the longest pause after a stream has broken.
+  private static let retryPauses = Duration.milliseconds(10)...Duration.seconds(1)
+  /// How long the end of the program waits for the leader.
+  private static let shutdownTimeout = Duration.seconds(1)
+
+  let client: Client
+  private let directory: TreePath
+  private let state = Mutex(State())
+  private let wishes: AsyncStream<Void>
+  private let wish: AsyncStream<Void>.Continuation
+
+  /// - Parameter directory: selects the cluster. The caller must be permitted to list it.
+  package init(_ client: Client, at directory: TreePath) {
+    (self.client, self.directory) = (client, directory)
+    (self.wishes, self.wish) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+  }
+
+  private static func makeID() -> Data { Data((0..<16).map { _ in UInt8.random(in: .min ... .max) }) }
+
+  var id: Data { self.state.withLock { $0.id } }
+
+  /// Opens the stream unless it is open. Returns at once.
+  package func want() {
+    let wasWanted = self.state.withLock { state in
+      defer { state.isWanted = true }
+      return state.isWanted
+    }
+    if !wasWanted { self.wish.yield() }
+  }
+
+  /// Ends all leases, and continues with another id. Call this if an own change may still be applied after it has
+  /// failed, because the leader would not recall its names.
+  package func restart() {
+    self.state.withLock { state in
+      state.mustRestart = true
+      return state.stream
+    }?.end()
+  }
+
+  /// Performs one change of names, for which the leader need not send this holder recalls of names or absent names.
+  package func withOwnChange<Value>(_ change: () async throws -> Value) async throws -> Value {
+    try await Self.$idForOwnChange.withValue(self.id, operation: change)
+  }
+
+  /// Keeps the leases until the task is cancelled, and gives them back then. Call this once.
+  package func run(for user: any LeaseUser) async {
+    // The stream outlives the cancellation, to tell the leader.
+    let holding = Task(executorPreference: self.client.core.executor) { await self.holdWheneverWanted(for: user) }
+    while (try? await Task.sleep(for: .seconds(3_600))) != nil {}
+    self.wish.finish()
+    self.restart()
+    let hasStream = self.state.withLock { $0.stream != nil }
+    let timeout = Task {
+      if hasStream { try? await Task.sleep(for: Self.shutdownTimeout) }
+      holding.cancel()
+    }
+    await holding.value
+    timeout.cancel()
+  }
+
+  private func holdWheneverWanted(for user: any LeaseUser) async {
+    for await _ in self.wishes {
+      let pause = await self.hold(for: user)
+      self.state.withLock { ($0.id, $0.mustRestart) = (Self.makeID(), false) }
+      if pause > .zero { try? await Task.sleep(for: pause) }
+      self.state.withLock { $0.isWanted = false }
+    }
+  }
+
+  /// Holds leases with one id, over any number of streams. Returns the pause before the next id may be used.
+  private func hold(for user: any LeaseUser) async -> Duration {
+    var pause = Self.retryPauses.lowerBound
+    while !Task.isCancelled {
+      let start = ContinuousClock.now
+      do {
+        switch try await self.holdOverStream(for: user) {
+        case .released: return .zero
+        case .refused: return Self.pauseAfterRefusal
+        case .closed: break
+        }
+      } catch {
+        guard let failure = try? BlocktreeError(thrown: error) else { break }
+        guard failure.isTransient || failure.code == .deadlineExceeded else {
+          // The leader must know the id for as long as copies of the data exist.
+          await user.finish(.everything)
+          return failure.isUnknownCall ? Self.pauseForEarlierRelease : Self.pauseAfterRefusal
+        }
+      }
+      if ContinuousClock.now - start > Self.retryPauses.upperBound { pause = Self.retryPauses.lowerBound }
+      try? await Task.sleep(for: pause)
+      pause = min(pause * 2, Self.retryPauses.upperBound)
+    }
+    return .zero
+  }
+
+  private func holdOverStream(for user: any LeaseUser) async throws -> LeaseRequestQueue.Outcome {
+    try await self.client.core.performRouted(self.directory.description, timeout: nil, isMutation: false) { attempt in
+      let (path, cluster) = (attempt.path, attempt.cluster)
+      return try await attempt.call { connection, options in
+        let queue = LeaseRequestQueue(holder: self.id, path: path, user: user)
+        let mustRestart = self.state.withLock { state in
+          state.stream = queue
+          return state.mustRestart
+        }
+        if mustRestart { queue.end() }
+        defer {
+          self.state.withLock { $0.stream = nil }
+          queue.close()
+        }
+        return try await connection.filesystem.holdLeases(options: options) { writer in
+          for await request in queue.requests { try await writer.write(request) }
+        } onResponse: { response in
+          defer { queue.close() }
+          return try await cluster.withPeriodicHealthChecks(over: connection) {
+            try await withThrowingTaskGroup(of: Void.self) { group in
+              group.addTask { await queue.renewRegularly() }
+              defer { group.cancelAll() }
+              for try await message in response.messages { try queue.handle(message) }
+              return queue.outcome
+            }
+          }
+        }
+      }
+    }
+  }
+}

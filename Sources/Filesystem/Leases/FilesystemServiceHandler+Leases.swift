@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+internal import Foundation
+package import GRPCCore
+internal import Inodes
+internal import Sectors
+internal import SwiftProtobuf
+internal import Transport
+internal import Trust
+
+extension FilesystemServiceHandler {
+  func statWithLease(
+    _ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_StatResponse {
+    guard let lease = try self.filesystem.beginLeasedRead(request.lease, caller) else {
+      let info = try await self.stat(request, caller)
+      return .with { $0.info = info.message }
+    }
+    let (info, grant) = try await self.filesystem.stat(
+      FileReference(request), lease: lease, leasesFileItself: request.lease.ofDirectoryItself, for: caller)
+    return .with {
+      if let info { $0.info = info.message }
+      if let grant { $0.lease = grant.message }
+    }
+  }
+
+  package func holdLeases(
+    request: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>,
+    response: RPCWriter<Blocktree_V1_HoldLeasesResponse>, context: ServerContext
+  ) async throws {
+    let caller = try self.caller(context)
+    guard let principal = caller.path else { throw FilesystemError.permissionDenied }
+    var requests = request.makeAsyncIterator()
+    guard let first = try await requests.next() else { return }
+    let holder = try LeaseHolderID(request: first.holder, caller)
+    // Listing redirects the caller if another cluster serves the directory.
+    _ = try await self.performCall(first.path, context) { path, caller async throws(FilesystemError) in
+      try await self.filesystem.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
+    }
+    // A gateway does not name the leader, because its callers may be unable to reach it.
+    guard let member = self.filesystem.member else {
+      return try await response.write(.with { $0.renewal = first.renewal })
+    }
+    let rules = try await self.filesystem.rulesAboveLeases(for: caller)
+    let stream: LeaseStream
+    do throws(SectorError) { stream = try await member.openLeaseStream(for: holder, of: principal) } catch {
+      throw FilesystemError.sector(error)
+    }
+    defer { member.leases.close(stream) }
+    // Renewals have a task of their own, because they can wait for other members, and confirmations must not.
+    let (renewals, renew) = AsyncStream.makeStream(of: UInt64.self, bufferingPolicy: .bufferingNewest(1))
+    // A renewal waits until the previous answer was sent, so that a holder that does not read cannot fill the memory.
+    let (answers, answer) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        var answers = answers.makeAsyncIterator()
+        for await renewal in renewals {
+          guard try await self.filesystem.rulesAboveLeases(for: self.caller(context)) == rules else { break }
+          do throws(SectorError) { try await member.renewLeases(over: stream, renewal: renewal) } catch {
+            throw FilesystemError.sector(error)
+          }
+          await answers.next(isolation: #isolation)
+        }
+      }
+      group.addTask {
+        for await message in stream.messages {
+          try await response.write(message.message(in: member.generation))
+          if case .renewed = message { answer.yield() }
+        }
+      }
+      group.addTask {
+        // The connection is lost, or the server is shutting down.
+        try await context.cancellation.cancelled
+        throw FilesystemError.sector(.notServing)
+      }
+      // The holder's messages must be read in another task, so that the end of any task ends the call.
+      let reader = LeaseRequestReader(first: first, rest: requests)
+      group.addTask {
+        try await reader.forEach { request in
+          try Self.handle(request, over: stream, member.leases)
+          if request.renewal != 0 { renew.yield(request.renewal) }
+        }
+      }
+      defer { group.cancelAll() }
+      try await group.next()
+    }
+  }
+
+  private static func handle(
+    _ request: Blocktree_V1_HoldLeasesRequest, over stream: LeaseStream, _ leases: LeaseKeeper
+  ) throws(FilesystemError) {
+    let limit = LeaseLimits.leasesPerHolderMax
+    for (field, count) in [("returned", request.returned.count), ("confirmed", request.confirmed.count)]
+    where count > limit {
+      throw .tooLarge(field, limit: limit, found: count)
+    }
+    if !request.confirmed.isEmpty { leases.confirm(request.confirmed, over: stream) }
+    if !request.returned.isEmpty {
+      guard let directories = try? request.returned.map(FileID.init) else { throw .invalid(field: "returned") }
+      leases.takeBack(directories, over: stream)
+    }
+    if request.ends { leases.release(stream) }
+  }
+}
+
+/// Hands the rest of a holder's messages to one other task.
+private final class LeaseRequestReader: @unchecked Sendable {
+  private let first: Blocktree_V1_HoldLeasesRequest
+  private var rest: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>.AsyncIterator
+
+  init(
+    first: Blocktree_V1_HoldLeasesRequest,
+    rest: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>.AsyncIterator
+  ) {
+    (self.first, self.rest) = (first, rest)
+  }
+
+  /// Call this once.
+  func forEach(_ body: (Blocktree_V1_HoldLeasesRequest) throws -> Void) async throws {
+    try body(self.first)
+    while let request = try await self.rest.next(isolation: #isolation) { try body(request) }
+  }
+}

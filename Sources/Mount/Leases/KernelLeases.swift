@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import FUSE
+private import Synchronization
+internal import Trust
+
+/// Lets the kernel cache the names and attributes that leases cover, and takes them back for recalls.
+///
+/// The kernel never caches anything beyond the end of the leases, so it also stays right if this program is stopped.
+final class KernelLeases: Sendable {
+  typealias Instant = ContinuousClock.Instant
+  typealias EntryName = NodeTable.EntryName
+
+  /// How long a program may need to get an answer of this mount into the kernel's cache. A notification before that can
+  /// have no effect.
+  private static let deliveryTime = Duration.milliseconds(20)
+  private static let pollInterval = Duration.milliseconds(1)
+
+  private let leases: MountLeases
+  private let kernel: any KernelCache
+  private let ledger = Mutex(KernelCacheLedger())
+
+  init(_ leases: MountLeases, _ kernel: any KernelCache) { (self.leases, self.kernel) = (leases, kernel) }
+
+  // MARK: Giving
+
+  /// How long the kernel may cache the attributes of a file. They must be sent to it.
+  func lendAttributes(_ info: FileInfo, of node: FUSENode) -> Duration {
+    // Note them under the lock of the cache, so that no recall comes in between.
+    self.leases.withCache { cache, now in
+      guard let known = cache.description(of: info.id, at: now), known.info == info, let expiry = cache.expiry else {
+        return .zero
+      }
+      self.ledger.withLock {
+        $0.add(.init(node: node, directory: known.directory, givenAt: now, expiry: expiry), of: info.id)
+      }
+      return max(expiry - now, .zero)
+    }
+  }
+
+  /// How long the kernel may cache a name. It must be sent to the kernel.
+  func lendName(_ place: EntryName, in directory: DirectoryReference, of info: FileInfo) -> Duration {
+    // The kernel reads a link without asking for its attributes, so it would miss a loss of access.
+    guard self.kernel.canExpireNames, info.type != .symbolicLink else { return .zero }
+    return self.leases.withCache { cache, now in
+      guard case .file(let target)? = cache.answer(place.name, in: directory, at: now), target.id == info.id,
+        let expiry = cache.expiry
+      else { return .zero }
+      // If two mounts remove names in one directory, each holds the lock that the recall of the other needs.
+      if info.type != .directory,
+        let last = cache.id(of: directory).flatMap({ cache.directories[$0]?.lastRecallOfNames }),
+        now - last < LeaseCache.contentionTime
+      {
+        return .zero
+      }
+      let isAdded = self.ledger.withLock { $0.addName(of: info, at: place, until: expiry, now: now) }
+      return isAdded ? max(expiry - now, .zero) : .zero
+    }
+  }
+
+  /// Runs `body`, which answers a request.
+  func answering(_ request: FUSERequest, _ body: () async -> FUSEReply) async -> FUSEReply {
+    guard self.ledger.withLock({ $0.begin(request) }) else { return await body() }
+    defer { self.ledger.withLock { $0.end(request) } }
+    return await body()
+  }
+
+  /// Call this before a rename. The kernel moves a cached name to its new place, so a lease must cover that, too.
+  func prepareMove(of file: FileID, from place: EntryName, to newPlace: EntryName, _ newPath: PathAndFileID)
+    async throws
+  {
+    let (name, isRecalled) = self.ledger.withLock { ledger in
+      let name = ledger.names(of: file, upTo: .max, at: .now).first { $0.place == place }
+      if let name { ledger.copy(name, to: newPlace) }
+      return (name, name?.number ?? 0 <= ledger.lastRecalledNameNumber)
+    }
+    guard let name, !isRecalled, place.directory != newPlace.directory,
+      await !self.leases.requireLease(ofDirectoryAt: newPath)
+    else { return }
+    try await Task.sleep(until: name.expiry + Self.deliveryTime)
+  }
+
+  func removeExpired() { self.ledger.withLock { $0.removeExpired(at: .now) } }
+
+  // MARK: Taking back
+
+  func expireAttributes(of file: FileID) async {
+    await self.expire(self.ledger.withLock { $0.attributes(of: file, at: .now) })
+  }
+
+  /// - Parameter directories: nil for all.
+  func expireAttributes(in directories: Set<FileID>?) async {
+    await self.expire(self.ledger.withLock { $0.attributes(in: directories, at: .now) })
+  }
+
+  private func expire(_ lent: [FileID: KernelCacheLedger.Attributes]) async {
+    var remaining = lent
+    while true {
+      // The kernel does not know a node until the program that has looked it up runs again.
+      remaining = remaining.filter { !self.kernel.expireAttributes(of: $0.value.node) }
+      remaining = remaining.filter { .now - $0.value.givenAt < Self.deliveryTime }
+      if remaining.isEmpty { break }
+      try? await Task.sleep(for: Self.pollInterval)
+    }
+    self.ledger.withLock {
+      for (file, attributes) in lent { $0.removeAttributes(of: file, givenAt: attributes.givenAt) }
+    }
+  }
+
+  /// Returns when the kernel no longer uses the names that it has been given so far.
+  ///
+  /// - Parameter file: the file that is losing a name; nil for the names of all files.
+  func expireNames(of file: FileID?) async {
+    let last = self.ledger.withLock { ledger in
+      if file == nil { ledger.lastRecalledNameNumber = ledger.lastNameNumber }
+      return ledger.lastNameNumber
+    }
+    // A rename can move a name meanwhile, which needs another round.
+    while case let names = self.ledger.withLock({ $0.names(of: file, upTo: last, at: .now) }), !names.isEmpty {
+      await withDiscardingTaskGroup { group in
+        for (directory, names) in Dictionary(grouping: names, by: \.place.directory) {
+          group.addTask {
+            await self.expire(names, in: directory, removes: file != nil && names.allSatisfy(\.isSoleFileName))
+          }
+        }
+      }
+      self.ledger.withLock { for name in names { $0.remove(name) } }
+    }
+  }
+
+  /// - Parameter removes: whether the names are certainly about to change. An answer that the kernel is still
+  ///   processing can renew an expired name, but not a removed one.
+  private func expire(_ names: [KernelCacheLedger.Name], in directory: FUSENode, removes: Bool) async {
+    guard let expiry = names.map(\.expiry).max(), let lastGiven = names.map(\.givenAt).max() else { return }
+    if !removes, .now < lastGiven + Self.deliveryTime { try? await Task.sleep(until: lastGiven + Self.deliveryTime) }
+    // The notification waits for the lock of the directory, and not even a kill ends that wait. So let the present
+    // requests finish first.
+    var requests = self.ledger.withLock { $0.requests(locking: directory) }
+    while !requests.isEmpty {
+      guard .now < expiry else { return }
+      try? await Task.sleep(for: Self.pollInterval)
+      requests.formIntersection(self.ledger.withLock { $0.requests(locking: directory) })
+    }
+    let (ends, end) = AsyncStream.makeStream(of: Void.self)
+    Task {
+      await self.kernel.expireNames(
+        names.map { LocalNameEncoding.bytes($0.place.name.description) }, in: directory, removes: removes)
+      end.finish()
+    }
+    let timer = Task {
+      try? await Task.sleep(until: expiry)
+      end.finish()
+    }
+    for await _ in ends {}
+    timer.cancel()
+  }
+}

@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import Trust
+
+/// The names and descriptions that a mount may use without asking, because leases cover them. It performs no I/O.
+struct LeaseCache: Sendable {
+  typealias Instant = ContinuousClock.Instant
+  typealias Ticket = LeaseFences.Ticket
+
+  /// A description, and the directory whose lease covers it.
+  struct Description: Sendable {
+    let info: FileInfo
+    let directory: FileID
+  }
+
+  /// A lease is returned after this time without use.
+  static let idleTime = Duration.seconds(60)
+  /// A lease that only delays other clients is returned earlier: after this many recalls, and this time without use.
+  /// The time exceeds a lease duration, so that the kernel has nothing cached from the directory.
+  static let uselessLease = (recallCount: 16, idleTime: Duration.seconds(6))
+  /// The stream ends after this time without use, once all leases are returned.
+  static let streamIdleTime = Duration.seconds(10)
+  /// How long a directory counts as contended after another client has removed or renamed a file there.
+  static let contentionTime = Duration.seconds(10)
+  private static let fencePeriod = Duration.seconds(10)
+  /// The most directories to return with one renewal.
+  private static let returnedCountMax = 4_096
+
+  /// The most names and descriptions together. Beyond that, the cache forgets all of them.
+  let countMax: Int
+  /// Until when the leases last; nil without a stream.
+  private(set) var expiry: Instant?
+  private(set) var directories: [FileID: LeasedDirectory] = [:]
+  /// The directory at the mounted path, while a lease covers that path.
+  var root: FileID?
+  var fences = LeaseFences()
+  private var descriptions: [FileID: Description] = [:]
+  /// Directories that were returned, until the leader has answered.
+  private(set) var returning: Set<FileID> = []
+  private(set) var count = 0
+  private var lastUse: Instant?
+  private var fencePeriodStart: Instant?
+
+  init(countMax: Int) { self.countMax = countMax }
+
+  /// Approximate size in memory.
+  var byteCount: Int { (self.count + self.directories.count) * MetadataCache.entryByteCount }
+
+  func id(of reference: DirectoryReference) -> FileID? {
+    switch reference {
+    case .root: self.root
+    case .id(let id): id
+    }
+  }
+
+  /// Changes a leased directory. Returns nil if it has no lease.
+  @discardableResult
+  mutating func update<Value>(_ id: FileID, _ change: (inout LeasedDirectory) -> Value) -> Value? {
+    guard let index = self.directories.index(forKey: id) else { return nil }
+    let former = self.directories.values[index].count
+    let value = change(&self.directories.values[index])
+    self.count += self.directories.values[index].count - former
+    return value
+  }
+
+  // MARK: Answers
+
+  private func isValid(at now: Instant) -> Bool {
+    self.expiry.map { now < $0 || InjectedMountFault.answerFromExpiredLeases.isEnabled } ?? false
+  }
+
+  mutating func noteUse(of directory: FileID?, at now: Instant) {
+    self.lastUse = now
+    if let directory { self.update(directory) { ($0.lastUse, $0.recallCount) = (now, 0) } }
+  }
+
+  mutating func description(of file: FileID, at now: Instant) -> Description? {
+    guard self.isValid(at: now), let description = self.descriptions[file] else { return nil }
+    self.noteUse(of: description.directory, at: now)
+    return description
+  }
+
+  /// Nil if the domain must be asked.
+  mutating func answer(
+    _ name: PathComponent, in reference: DirectoryReference, at now: Instant
+  ) -> LeasedDirectory.Answer? {
+    guard self.isValid(at: now), let id = self.id(of: reference) else { return nil }
+    self.noteUse(of: id, at: now)
+    return self.directories[id]?.answer(name)
+  }
+
+  /// All entries of a directory, without descriptions; nil if the domain must be asked.
+  mutating func entries(of reference: DirectoryReference, at now: Instant) -> [DirectoryEntry]? {
+    guard self.isValid(at: now), let id = self.id(of: reference), self.directories[id]?.knowsAllNames == true else {
+      return nil
+    }
+    self.noteUse(of: id, at: now)
+    return self.directories[id]?.files.map {
+      DirectoryEntry(name: $0.key.description, id: $0.value.id, type: $0.value.type, info: nil)
+    }
+  }
+
+  /// The directory whose lease covers the description of a file, even if that has expired.
+  func directory(describing file: FileID) -> FileID? { self.descriptions[file]?.directory }
+
+  // MARK: Storing
+
+  mutating func addLease(of directory: FileID, at now: Instant) {
+    if self.directories[directory] == nil { self.directories[directory] = LeasedDirectory(at: now) }
+    self.noteUse(of: directory, at: now)
+  }
+
+  mutating func store(_ info: FileInfo, under directory: FileID) {
+    if let former = self.descriptions.updateValue(Description(info: info, directory: directory), forKey: info.id) {
+      if former.directory == directory { return }
+      self.update(former.directory) { _ = $0.describedFiles.remove(info.id) }
+    }
+    self.update(directory) { _ = $0.describedFiles.insert(info.id) }
+  }
+
+  mutating func forgetContentsIfFull() {
+    if self.count > self.countMax { self.forgetAllContents() }
+  }
+
+  // MARK: Recalls
+
+  mutating func forget(_ recall: LeaseRecall, at now: Instant) {
+    switch recall {
+    case .description(let file, let directories):
+      self.fences.set(.description(file))
+      if let former = self.descriptions.removeValue(forKey: file) {
+        self.update(former.directory) { _ = $0.describedFiles.remove(file) }
+      }
+      for id in directories { self.update(id) { $0.recallCount += 1 } }
+    case .names(let file, let directories):
+      self.fences.set(.names(file))
+      for id in directories {
+        self.update(id) {
+          $0.forgetNames(of: file)
+          $0.lastRecallOfNames = now
+        }
+      }
+    case .absentNames(let directories):
+      for id in directories {
+        self.fences.set(.absentNames(id))
+        self.update(id) { $0.forgetAbsentNames() }
+      }
+    case .access(let directories), .paths(let directories):
+      for id in directories { self.forgetContents(of: id) }
+    case .allDescriptions, .everything:
+      self.fences.setForEverything()
+      self.forgetAllContents()
+    }
+  }
+
+  private mutating func forgetContents(of id: FileID) {
+    self.fences.set(.directory(id))
+    for file in self.directories[id]?.describedFiles ?? [] { self.descriptions[file] = nil }
+    self.update(id) { $0.forgetContents() }
+  }
+
+  private mutating func forgetAllContents() {
+    for index in self.directories.indices { self.directories.values[index].forgetContents() }
+    (self.descriptions, self.count) = ([:], 0)
+  }
+
+  // MARK: The stream
+
+  mutating func renew(until expiry: Instant, returned: [FileID], at now: Instant) {
+    if self.expiry == nil { self.fences.setForEverything() }
+    self.expiry = expiry
+    for id in returned {
+      self.returning.remove(id)
+      self.fences.set(.directory(id))
+    }
+    guard now - (self.fencePeriodStart ?? now - Self.fencePeriod) >= Self.fencePeriod else { return }
+    self.fences.beginPeriod()
+    self.fencePeriodStart = now
+  }
+
+  mutating func loseLeases() {
+    self.fences.setForEverything()
+    (self.expiry, self.root, self.directories, self.descriptions, self.returning) = (nil, nil, [:], [:], [])
+    self.count = 0
+  }
+
+  /// Forgets the directories that are no longer used, and returns them.
+  mutating func takeUnusedDirectories(at now: Instant) -> [FileID] {
+    let unused = Array(
+      self.directories.lazy.filter { _, directory in
+        let isUseless = directory.recallCount >= Self.uselessLease.recallCount
+        return now - directory.lastUse >= (isUseless ? Self.uselessLease.idleTime : Self.idleTime)
+      }.map(\.key).prefix(Self.returnedCountMax))
+    for id in unused {
+      self.forgetContents(of: id)
+      self.directories[id] = nil
+      self.returning.insert(id)
+      if self.root == id { self.root = nil }
+    }
+    return unused
+  }
+
+  func isIdle(at now: Instant) -> Bool {
+    self.directories.isEmpty && self.lastUse.map { now - $0 >= Self.streamIdleTime } ?? true
+  }
+}

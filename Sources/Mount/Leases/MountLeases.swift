@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeClient
+private import Synchronization
+package import Trust
+
+/// Reads names and descriptions under leases, and answers from a ``LeaseCache`` while these last.
+package final class MountLeases: Sendable {
+  typealias Instant = ContinuousClock.Instant
+
+  let holder: LeaseHolder
+  /// The memory of this cache, and of the mount's other cached data.
+  let memoryUsage: MemoryUsage
+  private let client: Client
+  private let root: TreePath
+  private let backgroundWork: BackgroundWork
+  private let cache: Mutex<LeaseCache>
+
+  /// - Parameter root: the mounted directory. Only its cluster grants leases to the mount.
+  package init(_ client: Client, root: TreePath, _ cacheSize: MemoryCacheSize, _ backgroundWork: BackgroundWork) {
+    self.holder = LeaseHolder(client, at: root)
+    self.memoryUsage = MemoryUsage(max: cacheSize.readAheadByteCountMax)
+    self.client = client
+    self.root = root
+    self.backgroundWork = backgroundWork
+    self.cache = Mutex(LeaseCache(countMax: cacheSize.cachedMetadataCountMax))
+  }
+
+  /// Uses the cache. `body` also gets the present time.
+  @discardableResult
+  func withCache<Value: Sendable>(_ body: (inout LeaseCache, Instant) -> Value) -> Value {
+    let (value, byteCount) = self.cache.withLock { cache in
+      let former = cache.byteCount
+      let value = body(&cache, .now)
+      return (value, cache.byteCount - former)
+    }
+    if byteCount != 0 { self.memoryUsage.add(byteCount) }
+    return value
+  }
+
+  /// The ticket for a request; nil if it cannot get a lease yet.
+  private func takeTicket() -> LeaseCache.Ticket? {
+    let ticket = self.withCache { $0.takeTicket(at: $1) }
+    if ticket == nil { self.holder.want() }
+    return ticket
+  }
+
+  /// The directory and the name that a reference means; nil if it means a file by its id, or the mounted directory.
+  private func place(of path: PathAndFileID) -> (directory: DirectoryReference, name: PathComponent)? {
+    if let known = path.knownFile { return known.name.map { (.id(known.file), $0) } }
+    guard path.path.parent == self.root, let name = path.path.last else { return nil }
+    return (.root, name)
+  }
+
+  // MARK: Reading
+
+  /// The cached result of a lookup: a description, or nil if the name does not exist. Nil if the domain must be asked.
+  func cachedInfo(of name: PathComponent, in directory: DirectoryReference) -> FileInfo?? {
+    self.withCache { cache, now -> FileInfo?? in
+      switch cache.answer(name, in: directory, at: now) {
+      case nil: return nil
+      case .absent?: return .some(nil)
+      case .file(let target)?: return cache.description(of: target.id, at: now).map { .some($0.info) }
+      }
+    }
+  }
+
+  func cachedInfo(of file: FileID) -> FileInfo? { self.withCache { $0.description(of: file, at: $1)?.info } }
+
+  func describe(_ path: PathAndFileID) async throws -> FileInfo {
+    let place = self.place(of: path)
+    let isRoot = path.knownFile == nil && path.path == self.root
+    if let place {
+      if let cached = self.cachedInfo(of: place.name, in: place.directory) {
+        return try cached ?? { throw Self.notFound(path) }()
+      }
+    } else if let file = isRoot ? self.withCache({ cache, _ in cache.root }) : path.knownFile?.file,
+      let info = self.cachedInfo(of: file)
+    {
+      return info
+    }
+    guard let ticket = self.takeTicket() else {
+      return try await self.client.at(path).stat(path.description, followsLink: false)
+    }
+    let (info, grant) = try await self.holder.stat(path, leasesFileItself: isRoot)
+    if let grant {
+      let granted = LeaseCache.Granted(grant: grant, directory: isRoot ? .root : place?.directory, ticket: ticket)
+      self.withCache { $0.record(info, named: place?.name, granted, at: $1) }
+      // A listing would not help with files that are changing.
+      let isCovered = info == nil ? grant.coversAbsentNames : grant.uncoveredDescriptions.isEmpty
+      if place != nil, isCovered { self.prefetchIfUseful(grant.directory, containing: path) }
+    }
+    guard let info else { throw Self.notFound(path) }
+    return info
+  }
+
+  private static func notFound(_ path: PathAndFileID) -> BlocktreeError {
+    BlocktreeError(code: .notFound, reason: .notFound, message: "\(path) does not exist.")
+  }
+
+  func list(_ directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool) async throws -> DirectoryPage {
+    let reference = directory.knownFile.map { DirectoryReference.id($0.file) } ?? .root
+    let isUseful = cursor.map { cursor in self.withCache { cache, _ in cache.awaitsPage(of: reference, after: cursor) }
+    }
+    guard isUseful ?? true,
+      let page = try await self.leasedPage(of: directory, after: cursor, includesInfo: includesInfo)
+    else {
+      return try await self.client.at(directory).listPage(
+        directory.description, from: cursor, includesInfo: includesInfo)
+    }
+    return page.page
+  }
+
+  /// Nil if the mount cannot get leases now.
+  private func leasedPage(
+    of directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool, waits: Bool = false
+  ) async throws -> (page: DirectoryPage, isCovered: Bool)? {
+    guard let ticket = self.takeTicket() else { return nil }
+    let (page, grant) = try await self.holder.list(directory, after: cursor, includesInfo: includesInfo, waits: waits)
+    if let grant {
+      let granted = LeaseCache.Granted(
+        grant: grant, directory: directory.knownFile.map { .id($0.file) } ?? .root, ticket: ticket)
+      self.withCache { $0.record(page, after: cursor, granted, at: $1) }
+    }
+    return (page, grant?.isUsable ?? false)
+  }
+
+  /// Makes sure that the leader must recall names in the directory of a place. Returns false if that is impossible.
+  func requireLease(ofDirectoryAt path: PathAndFileID) async -> Bool {
+    guard let place = self.place(of: path) else { return false }
+    func isLeased(_ cache: inout LeaseCache, _ now: Instant) -> Bool {
+      guard let id = cache.id(of: place.directory) else { return false }
+      cache.noteUse(of: id, at: now)
+      return cache.directories[id]?.usableSince != nil
+    }
+    if self.withCache(isLeased) { return true }
+    guard let ticket = self.takeTicket(), let (info, grant) = try? await self.holder.stat(path, waits: true), let grant
+    else { return false }
+    let granted = LeaseCache.Granted(grant: grant, directory: place.directory, ticket: ticket)
+    self.withCache { $0.record(info, named: place.name, granted, at: $1) }
+    return self.withCache(isLeased)
+  }
+
+  // MARK: Listing ahead
+
+  /// Lists a whole directory in the background if programs look up its names one by one; see ``ListingPrefetch``.
+  private func prefetchIfUseful(_ id: FileID, containing path: PathAndFileID) {
+    let begins = self.withCache { cache, now in
+      let parent = cache.directory(describing: id)
+      let isWalk = parent.flatMap { cache.directories[$0]?.prefetch.isTreeWalk(at: now) } ?? false
+      let begins = cache.update(id) { $0.prefetch.startsPrefetch(isOutdated: true, isWalk: isWalk, at: now) } ?? false
+      if begins, let parent { cache.update(parent) { $0.prefetch.recordSubdirectoryListing(at: now) } }
+      return begins
+    }
+    guard begins else { return }
+    let directory =
+      path.knownFile.map {
+        PathAndFileID(
+          path.hasStalePath ? path.path : path.path.parent ?? .root, .init($0.file), isLost: path.hasStalePath)
+      } ?? PathAndFileID(self.root)
+    self.backgroundWork.start { await self.prefetch(directory, id) }
+  }
+
+  private func prefetch(_ directory: PathAndFileID, _ id: FileID) async {
+    var (cursor, isWhole): ([UInt8]?, Bool) = (nil, false)
+    // If this fails, names are still looked up one by one.
+    while !isWhole,
+      let (page, isCovered) = try? await self.leasedPage(of: directory, after: cursor, includesInfo: true, waits: true),
+      isCovered
+    {
+      (cursor, isWhole) = (page.nextCursor, page.nextCursor == nil)
+      let continues = self.withCache { cache, _ in
+        // Each name also has a description in the cache.
+        let countMax = cache.countMax / 2
+        return cache.update(id) { $0.prefetch.continuesPrefetch(after: page.entries.count, countMax: countMax) }
+      }
+      if continues != true { break }
+    }
+    self.withCache { [isWhole] cache, now in
+      _ = cache.update(id) { $0.prefetch.recordPrefetchEnd(isWhole: isWhole, at: now) }
+    }
+  }
+
+  // MARK: Own changes
+
+  /// Changes names. The leader sends this mount no recall for them, which could wait for this very change: the kernel
+  /// locks a directory while a program changes it.
+  ///
+  /// - Parameter result: the state of the names after the change.
+  func changeNames<Value>(
+    _ paths: [PathAndFileID], result: (Value) -> LeaseCache.OwnChangeResult, _ change: () async throws -> Value
+  ) async throws -> Value {
+    let places = paths.compactMap(self.place)
+    guard places.count == paths.count else { return try await change() }
+    let changes = self.withCache { cache, _ in places.map { cache.beginChange(of: $0.name, in: $0.directory) } }
+    var outcome = LeaseCache.OwnChangeResult.unknown
+    defer { self.withCache { [outcome] cache, _ in for change in changes { cache.end(change, as: outcome) } } }
+    do {
+      let value = try await self.holder.withOwnChange(change)
+      outcome = result(value)
+      return value
+    } catch {
+      if !Self.isRefusal(error) { self.holder.restart() }
+      throw error
+    }
+  }
+
+  /// Whether a change that has failed with this error will never be applied.
+  private static func isRefusal(_ error: any Error) -> Bool {
+    let codes: [BlocktreeError.Code] = [
+      .notFound, .alreadyExists, .permissionDenied, .invalidArgument, .failedPrecondition, .outOfRange,
+      .resourceExhausted,
+    ]
+    return (error as? BlocktreeError).map { codes.contains($0.code) } ?? false
+  }
+}

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import FUSE
+private import Glibc
+private import Synchronization
+internal import Trust
+
+extension MountedTree {
+  /// Keeps the tree's leases until the task is cancelled, and gives them back then. Without this, the mount caches
+  /// nothing.
+  package func holdLeases() async {
+    guard let leases = self.tree.leases else { return }
+    await leases.holder.run(for: LeasingMount(tree: self, leases: leases))
+  }
+
+  func reference(to directory: FUSENode) -> DirectoryReference? {
+    directory == .root ? .root : self.state.withLock { $0.nodes.file(directory) }.map { .id($0) }
+  }
+
+  /// The result of a lookup if a lease covers it: a description, or nil if the name does not exist.
+  func leasedInfo(at place: EntryName) -> FileInfo?? {
+    guard let leases = self.tree.leases, let directory = self.reference(to: place.directory) else { return nil }
+    return leases.cachedInfo(of: place.name, in: directory)
+  }
+
+  /// The entry of a name if a lease covers it, and nothing else is needed for the answer.
+  func leasedEntry(_ info: FileInfo, at place: EntryName) -> FUSEEntry? {
+    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info.id)) }
+    if info.type == .symbolicLink, target == nil { return nil }
+    if let node, self.hasUnflushedWrites(node) { return nil }
+    return self.entryForReply(info, at: place, asked: .now, linkTarget: target)
+  }
+
+  /// Lets the kernel cache the parts of an entry that leases cover.
+  func lend(_ entry: inout FUSEEntry, _ info: FileInfo, at place: EntryName) {
+    guard let kernelLeases, let directory = self.reference(to: place.directory) else { return }
+    entry.nameValidFor = kernelLeases.lendName(place, in: directory, of: info)
+    // The kernel must ask separately for the attributes of an open file: see `notifyKernelOfChanges(in:of:)`.
+    guard self.state.withLock({ $0.files.latestInfo(entry.node) }) == nil else { return }
+    entry.attributesValidFor = max(entry.attributesValidFor, kernelLeases.lendAttributes(info, of: entry.node))
+  }
+
+  /// Call this before a name moves to another place.
+  func prepareMove(from place: EntryName, to newPlace: EntryName) async throws {
+    guard let kernelLeases, let file = self.file(at: place) else { return }
+    try await kernelLeases.prepareMove(of: file, from: place, to: newPlace, try self.path(of: newPlace))
+  }
+
+  /// Opens the files in the domain that programs have opened from memory, because they may be removed, or closed to
+  /// this principal.
+  ///
+  /// - Parameter file: nil for all.
+  fileprivate func keepOpenFilesUsable(_ file: FileID?) async {
+    let nodes = self.state.withLock { state in
+      file.map { state.nodes.node(of: $0).map { [$0] } ?? [] } ?? state.files.all.map(\.file.node)
+    }
+    for node in nodes { await self.registerOpeningsInDomain(node) }
+  }
+}
+
+/// Applies the leader's messages to the caches of the mount and of the kernel.
+private final class LeasingMount<Tree: DomainTree>: LeaseUser {
+  private let tree: MountedTree<Tree>
+  private let leases: MountLeases
+  /// The last directory that was known to be at the mounted path.
+  private let lastRoot = Mutex<FileID?>(nil)
+
+  init(tree: MountedTree<Tree>, leases: MountLeases) { (self.tree, self.leases) = (tree, leases) }
+
+  func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID]) {
+    self.leases.withCache { $0.renew(until: expiry, returned: returned, at: $1) }
+    self.tree.kernelLeases?.removeExpired()
+  }
+
+  func leasesLost() {
+    if !InjectedMountFault.keepLeasesOfLostStream.isEnabled { self.leases.withCache { cache, _ in cache.loseLeases() } }
+  }
+
+  func directoriesToReturn() -> [FileID] { self.leases.withCache { $0.takeUnusedDirectories(at: $1) } }
+
+  var isIdle: Bool { self.leases.withCache { $0.isIdle(at: $1) } }
+
+  func forget(_ recall: LeaseRecall) {
+    let root = self.leases.withCache { cache, now in
+      cache.forget(recall, at: now)
+      return cache.root
+    }
+    if let root { self.lastRoot.withLock { $0 = root } }
+    // Another directory may get the mounted path, and the names in it would not be recalled.
+    if self.movesRoot(recall) { self.leases.holder.restart() }
+  }
+
+  private func movesRoot(_ recall: LeaseRecall) -> Bool {
+    guard case .paths(let directories) = recall else { return false }
+    return self.lastRoot.withLock { $0 }.map(directories.contains) ?? false
+  }
+
+  func finish(_ recall: LeaseRecall) async {
+    let kernel = self.tree.kernelLeases
+    switch self.movesRoot(recall) ? .everything : recall {
+    case .description(let file, _):
+      await kernel?.expireAttributes(of: file)
+      await self.tree.keepOpenFilesUsable(file)
+    case .names(let file, _):
+      await kernel?.expireNames(of: file)
+      await self.tree.keepOpenFilesUsable(file)
+    case .absentNames: break
+    case .access(let directories), .paths(let directories):
+      await kernel?.expireAttributes(in: Set(directories))
+      await self.tree.keepOpenFilesUsable(nil)
+    case .allDescriptions: await kernel?.expireAttributes(in: nil)
+    case .everything:
+      await kernel?.expireAttributes(in: nil)
+      await kernel?.expireNames(of: nil)
+    }
+  }
+}

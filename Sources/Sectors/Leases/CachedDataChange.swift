@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+/// A kind of data that a client can cache under a lease.
+package enum CachedData: Hashable, Sendable {
+  /// The record of an inode.
+  case description
+  /// The names of an inode.
+  case names
+  /// The absence of names in a directory.
+  case absentNames
+  /// The permission to pass a directory, or to use a credential.
+  case access
+  /// The path of a directory, and so of everything below it.
+  case path
+
+  /// Whether a holder must drop names for a recall. A mount cannot do that while it changes their directory.
+  var concernsNames: Bool { self == .names || self == .path }
+}
+
+/// The effect of a commit on one kind of cached data of one inode.
+///
+/// The sector service sees no names. But a change that removes a name also signs the links of its inode again, or
+/// removes the inode. And a change that adds a name writes the directory.
+struct CachedDataChange: Hashable, Sendable {
+  struct Subject: Hashable, Sendable {
+    let data: CachedData
+    let inode: InodeNumber
+
+    init(_ data: CachedData, of inode: InodeNumber) { (self.data, self.inode) = (data, inode) }
+  }
+
+  let subject: Subject
+  /// The directories whose leases may cover the data. Empty for `access` and `path`, which concern all leases at or
+  /// below the inode.
+  var directories: [InodeNumber] = []
+  /// The holder that has requested the change, and needs no recall.
+  var origin: LeaseHolderID?
+
+  /// - Parameters:
+  ///   - old: nil for a new inode.
+  ///   - new: nil if the inode is removed.
+  ///   - holder: the holder that has requested the changes of names.
+  static func all(from old: InodeRecord?, to new: InodeRecord?, by holder: LeaseHolderID?) -> [CachedDataChange] {
+    guard let old else {
+      // No holder knows a new inode. Its quiet time saves recalls for the first writes.
+      return new.map { [Self(subject: Subject(.description, of: $0.fileID.inode))] } ?? []
+    }
+    let (inode, type) = (old.fileID.inode, old.attributes.part.type)
+    let parents = old.links.part.parents.compactMap { $0.generation == old.fileID.generation ? $0.inode : nil }
+    let changesLinks = new?.links.part.version != old.links.part.version
+    var changes = [
+      Self(subject: Subject(.description, of: inode), directories: type == .directory ? parents + [inode] : parents)
+    ]
+    if changesLinks { changes.append(Self(subject: Subject(.names, of: inode), directories: parents, origin: holder)) }
+    if type == .credential { changes.append(Self(subject: Subject(.access, of: inode))) }
+    guard type == .directory else { return changes }
+    if new?.content.part.version != old.content.part.version {
+      changes.append(Self(subject: Subject(.absentNames, of: inode), directories: [inode], origin: holder))
+    }
+    let (former, present) = (old.attributes.part, new?.attributes.part)
+    if changesLinks {
+      changes.append(Self(subject: Subject(.path, of: inode)))
+    } else if former.rules != present?.rules || former.readcaps != present?.readcaps
+      || former.isCutOff != present?.isCutOff || former.servedByGeneration != present?.servedByGeneration
+    {
+      changes.append(Self(subject: Subject(.access, of: inode)))
+    }
+    return changes
+  }
+}

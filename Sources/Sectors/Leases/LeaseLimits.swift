@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Limits and times of the leases with which clients cache names and descriptions.
+package enum LeaseLimits {
+  /// How long leases last after the leader has received a renewal.
+  package static let duration = Duration.seconds(5)
+  /// How long after a change the leader grants no lease for the changed data. Further changes in this time need no
+  /// recall.
+  package static let quietTime = Duration.milliseconds(200)
+  /// The longest time between the beginning of a read and the grant of a lease for its result.
+  static let readDurationMax = Duration.seconds(2)
+  /// How long a principal gets no lease of a directory after it has let a change there wait for a whole lease.
+  static let penalty = Duration.seconds(30)
+
+  package static let holdersMax = 4_096
+  package static let holdersPerPrincipalMax = 1_024
+  package static let leasesPerHolderMax = 8_192
+  /// The most leases of all holders together. Each takes about 200 bytes.
+  static let leasesMax = 1 << 18
+  /// The most directories above a leased one.
+  static let depthMax = 64
+}
