@@ -52,7 +52,7 @@ struct VolumeCluster: Sendable {
 
   /// Serves the cluster on a free port while `body` runs.
   func serve<Result: Sendable>(
-    as process: TestPrincipal? = nil, faults: VolumeFaults? = nil,
+    as process: TestPrincipal? = nil, faults: VolumeFaults? = nil, alongside others: [any RegistrableRPCService] = [],
     _ body: (KnownProcess) async throws -> Result
   ) async throws -> Result {
     let process = process ?? self.node
@@ -60,7 +60,7 @@ struct VolumeCluster: Sendable {
     let service: any RegistrableRPCService =
       if let faults { FaultySectorService(handler: handler, faults: faults) } else { handler }
     return try await withServices(
-      [service, VolumeHealth()], self.security(process),
+      [service, VolumeHealth()] + others, self.security(process),
       // A service with faults handles sessions itself.
       directMethods: faults == nil ? SectorServiceHandler.directMethods : [],
       interceptors: faults.map { [FaultInterceptor(faults: $0)] } ?? []

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import Filesystem
 internal import Inodes
+internal import Links
 internal import Logging
 internal import Replication
 internal import Sectors
@@ -39,23 +40,29 @@ struct AddressPublisher: ServiceLifecycle.Service {
   private static let retryPauseMax = Duration.seconds(10)
   /// How often the credential file is checked. It may have been replaced by one with other addresses.
   private static let credentialFileCheckInterval = Duration.seconds(60)
+  /// The second check comes sooner, because a commit of this process's previous run may still have been in flight.
+  private static let secondCheckDelay = Duration.seconds(10)
+  /// How long a member waits to catch up with its leader before it asks the other members for the file.
+  private static let catchUpTimeout = Duration.seconds(2)
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
       let addresses = await self.addresses() ?? []
       var (pause, lastError) = (Self.initialRetryPause, "")
+      var checkDelay = Self.secondCheckDelay
       while !Task.isCancelled {
         do {
           // Without addresses, keep the published ones.
           if !addresses.isEmpty { try await self.publish(addresses) }
           (pause, lastError) = (Self.initialRetryPause, "")
-          try await Task.sleep(for: Self.credentialFileCheckInterval)
+          try await Task.sleep(for: checkDelay)
+          checkDelay = Self.credentialFileCheckInterval
         } catch {
           if Task.isCancelled { break }
           if lastError != "\(error)" {
             lastError = "\(error)"
             self.logger.info(
-              "the address of this process is not published in its credential file yet", metadata: ["error": "\(error)"]
+              "the published address of this process cannot be checked or updated yet", metadata: ["error": "\(error)"]
             )
           }
           try? await Task.sleep(for: pause)
@@ -66,22 +73,9 @@ struct AddressPublisher: ServiceLifecycle.Service {
   }
 
   /// Updates the credential file. The change is durable on a majority when this returns.
-  private func publish(_ addresses: [NetworkAddress]) async throws {
+  func publish(_ addresses: [NetworkAddress]) async throws {
     if InjectedServiceFault.keepFormerAddress.isEnabled { return }
-    let volume: any Volume
-    let file: Inodes.FileID
-    switch self.storingCluster {
-    case .own(let cluster, let others):
-      guard let entry = cluster.credentials.entry(self.identity.path) else { throw SectorError.permissionDenied }
-      if entry.credential.addresses?.addresses.addresses == addresses { return }
-      file = entry.fileID
-      volume = cluster.replica.leader == cluster.replica.member ? cluster : try await others()
-    case .other(let remote):
-      let other = try await remote()
-      guard let (id, credential) = try await self.credential(in: other) else { throw SectorError.permissionDenied }
-      if credential.addresses?.addresses.addresses == addresses { return }
-      (file, volume) = (id, other)
-    }
+    guard let (file, volume) = try await self.outdatedCredentialFile(for: addresses) else { return }
     guard let record = try await volume.record(file) else { throw SectorError.notFound(file) }
     guard let next = try self.replacement(for: record, addresses) else { return }
     var commit = Commit()
@@ -90,6 +84,36 @@ struct AddressPublisher: ServiceLifecycle.Service {
     self.logger.notice(
       "published the address of this process in its credential file",
       metadata: ["addresses": "\(addresses.map(\.description).joined(separator: " "))"])
+  }
+
+  /// The credential file, and the volume that accepts changes to it; nil when the file has these addresses already.
+  private func outdatedCredentialFile(for addresses: [NetworkAddress]) async throws -> (Inodes.FileID, any Volume)? {
+    let remote: Remote
+    switch self.storingCluster {
+    case .own(let cluster, let others):
+      if await Self.isCurrent(cluster) {
+        guard let entry = cluster.credentials.entry(self.identity.path) else { throw SectorError.permissionDenied }
+        if entry.credential.addresses?.addresses.addresses == addresses { return nil }
+        if cluster.isLeading { return (entry.fileID, cluster) }
+        return (entry.fileID, try await others())
+      }
+      // This member's copy may be stale. It stays stale as long as the leader dials a wrong address.
+      remote = others
+    case .other(let other): remote = other
+    }
+    let volume = try await remote()
+    guard let (file, credential) = try await self.credential(in: volume) else { throw SectorError.permissionDenied }
+    if credential.addresses?.addresses.addresses == addresses { return nil }
+    return (file, volume)
+  }
+
+  /// Whether this member is confirmed to have applied all changes that were acknowledged before the call.
+  private static func isCurrent(_ cluster: SectorCluster) async -> Bool {
+    let isConfirmed = try? await nilOnTimeout(Self.catchUpTimeout) { () async throws -> Bool? in
+      try await cluster.waitUntilCurrent()
+      return true
+    }
+    return isConfirmed ?? false
   }
 
   /// Returns the record with the new addresses; nil when the present record has them already.
@@ -112,7 +136,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
       links: record.links, credential: file.replacing(addresses: try new.signed(with: self.key)).bytes)
   }
 
-  /// The credential file as stored by another cluster; nil when it has none.
+  /// The credential file as a process with the current state has it; nil when the file does not exist.
   private func credential(in volume: RemoteVolume) async throws -> (Inodes.FileID, CredentialFile)? {
     let path = self.identity.path.description
     let answer = try await volume.cluster.call(.read) { call in
