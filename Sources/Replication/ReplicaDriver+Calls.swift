@@ -84,27 +84,65 @@ extension ReplicaDriver {
   /// Returns when this member has applied everything that any member acknowledged before the call. A leader with a
   /// lease returns at once; a follower asks the leader.
   ///
-  /// - Throws: `notLeader` if no leader is known or reachable.
+  /// Cancelling the task limits the wait to one or two more seconds. The wait does not end at once, because a cancelled
+  /// task may still be cleaning up, or performing a batch for other callers.
+  ///
+  /// - Throws: `notLeader` if no leader is known or reachable. `closed` if the driver has stopped, or if the task was
+  ///   cancelled and the read was not confirmed in time.
   package func catchUpForRead() async throws(StoreError) {
-    let result: Result<Void, StoreError> = await withCheckedContinuation { continuation in
-      let deferredWork = self.state.withLock { state -> DeferredWork in
-        guard !state.isStopped else {
-          var deferredWork = DeferredWork()
-          deferredWork.reads.append((ReadWaiter(continuation: continuation), .failure(.closed)))
-          return deferredWork
-        }
-        state.lastReadID += 1
-        state.reads[ReadID(state.lastReadID)] = ReadWaiter(continuation: continuation)
-        var effects = state.takeEffectsBuffer()
-        defer { state.returnEffectsBuffer(&effects) }
-        let now = MonotonicClock.now
-        state.replica.step(.read(ReadID(state.lastReadID)), at: now, into: &effects)
-        state.replica.flush(at: now, into: &effects)
-        return self.perform(effects, &state)
-      }
-      self.runDeferredWork(deferredWork)
+    let id = ReadID(self.lastReadID.add(1, ordering: .relaxed).newValue)
+    let result: Result<Void, StoreError> = await withTaskCancellationHandler {
+      await withCheckedContinuation { self.beginRead(ReadWaiter(id: id, continuation: $0)) }
+    } onCancel: {
+      self.state.withLock { Self.limitWait(ofCancelledRead: id, &$0) }
     }
     try result.get()
+  }
+
+  private func beginRead(_ waiter: ReadWaiter) {
+    let deferredWork = self.state.withLock { state -> DeferredWork in
+      guard !state.isStopped else {
+        var deferredWork = DeferredWork()
+        deferredWork.reads.append((waiter, .failure(.closed)))
+        return deferredWork
+      }
+      state.reads[waiter.id] = waiter
+      // The cancellation handler may have run before the read was registered, and its deadline may have passed.
+      if Task.isCancelled { Self.limitWait(ofCancelledRead: waiter.id, &state) }
+      var effects = state.takeEffectsBuffer()
+      defer { state.returnEffectsBuffer(&effects) }
+      let now = MonotonicClock.now
+      state.replica.step(.read(waiter.id), at: now, into: &effects)
+      state.replica.flush(at: now, into: &effects)
+      return self.perform(effects, &state)
+    }
+    self.runDeferredWork(deferredWork)
+  }
+
+  /// Nanoseconds for which the read of a cancelled task still waits. A healthy cluster confirms it much sooner.
+  private static let cancelledReadTimeout: UInt64 = 1_000_000_000
+
+  private static func limitWait(ofCancelledRead id: ReadID, _ state: inout State) {
+    guard !state.isStopped else { return }
+    state.cancelledReadDeadlines[id] = MonotonicClock.now.nanoseconds + Self.cancelledReadTimeout
+  }
+
+  /// Fails the reads of cancelled tasks whose deadlines have passed. Later confirmations of them are ignored.
+  func failExpiredCancelledReads() {
+    let waiters = self.state.withLock { state -> [ReadWaiter] in
+      guard !state.cancelledReadDeadlines.isEmpty else { return [] }
+      let now = MonotonicClock.now.nanoseconds
+      let expired = Set(state.cancelledReadDeadlines.filter { $0.value <= now }.keys)
+      guard !expired.isEmpty else { return [] }
+      var waiters = state.readsAwaitingApply.map(\.waiter).filter { expired.contains($0.id) }
+      state.readsAwaitingApply.removeAll { expired.contains($0.waiter.id) }
+      for id in expired {
+        state.cancelledReadDeadlines[id] = nil
+        if let waiter = state.reads.removeValue(forKey: id) { waiters.append(waiter) }
+      }
+      return waiters
+    }
+    for waiter in waiters { waiter.continuation.resume(returning: .failure(.closed)) }
   }
 
   /// Whether ``catchUpForRead()`` would return at once.

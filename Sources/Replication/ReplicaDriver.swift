@@ -16,6 +16,7 @@ package final class ReplicaDriver: Sendable {
   /// Nanoseconds without progress in applying pending entries, after which the disk counts as not answering.
   private let applyStallTimeout: UInt64
   let state: Mutex<State>
+  let lastReadID = Atomic<UInt64>(0)
   private let timer = ConditionLock(Timer())
   private let payloadFetchTask = Mutex<Task<Void, Never>?>(nil)
   private let observer = Mutex(Observer())
@@ -43,10 +44,11 @@ package final class ReplicaDriver: Sendable {
     var lastProposalID: UInt64 = 0
     /// Callers that wait for entries proposed by this member as a leader, by index.
     var proposalsByIndex: [UInt64: (term: UInt64, pending: PendingChange)] = [:]
-    var lastReadID: UInt64 = 0
     var reads: [ReadID: ReadWaiter] = [:]
     /// Reads that wait for an index to be applied.
     var readsAwaitingApply: [(index: UInt64, waiter: ReadWaiter)] = []
+    /// When the reads of cancelled tasks fail if they are still waiting; nanoseconds.
+    var cancelledReadDeadlines: [ReadID: UInt64] = [:]
     var applied: UInt64
     /// The last entry that may be applied.
     var applyRequestedThrough: UInt64
@@ -85,6 +87,7 @@ package final class ReplicaDriver: Sendable {
   }
 
   struct ReadWaiter {
+    var id: ReadID
     var continuation: CheckedContinuation<Result<Void, StoreError>, Never>
   }
 
@@ -238,6 +241,7 @@ package final class ReplicaDriver: Sendable {
         self.stepReplica([.wake])
       }
       self.resumeExpiredLeaderWaiters()
+      self.failExpiredCancelledReads()
       if MonotonicClock.now.nanoseconds >= nextRetry {
         nextRetry = MonotonicClock.now.nanoseconds + Self.diskRetryInterval
         if self.state.withLock({ $0.isOutOfSpace }) { self.store.retryWrites() }

@@ -46,7 +46,10 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     await self.restoreFormerCredentials(known)
     var revision: UInt64?
     while !Task.isCancelled {
-      if self.mustBeginRecordingRemovals { try? await self.cluster.beginRecordingCredentialRemovals() }
+      if self.mustBeginRecordingRemovals {
+        // A new leader waits here until it has committed its first entry, which may never happen.
+        try? await cancelWhenGracefulShutdown { try await self.cluster.beginRecordingCredentialRemovals() }
+      }
       revision = await self.writeIfChanged(&known, after: revision)
       let written = revision
       let hasEnded =

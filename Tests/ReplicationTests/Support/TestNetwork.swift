@@ -11,6 +11,8 @@ final class TestNetwork: Sendable {
   struct Weather: Sendable {
     var lossPercent = 0
     var repetitionPercent = 0
+    /// Whether all appends are lost. A leader then keeps its role, but cannot commit.
+    var losesAppends = false
     /// In microseconds.
     var delay = 0...200
   }
@@ -132,6 +134,7 @@ final class TestNetwork: Sendable {
         }
         state.largestAppend = max(state.largestAppend, byteCount)
       }
+      if case .append = message.body, state.weather.losesAppends { return }
       let copies = state.generator.chance(state.weather.repetitionPercent) ? 2 : 1
       for _ in 0..<copies where !state.generator.chance(state.weather.lossPercent) {
         let delay = UInt64(state.generator.number(state.weather.delay)) * 1_000
