@@ -7,9 +7,11 @@ SHELL := /bin/bash
 # Debian packages for builds, and further ones for tests and benchmarks.
 BUILD_PACKAGES := libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
 SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils libstdc++-12-dev
+# sshd is only unpacked, so the library that it needs is listed here.
+SSHFS_PACKAGES := libwrap0 openssh-client sshfs
 TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ gcc git golang-go golang-google-grpc-dev \
 	golang-goprotobuf-dev groff-base iproute2 libgrpc++-dev libnghttp2-dev libprotobuf-c-dev libpython3.11-testsuite libssl-dev litmus mount nftables nghttp2-client openssl protobuf-c-compiler \
-	protobuf-compiler protobuf-compiler-grpc python3 python3-venv rclone rsync sqlite3 zsh
+	protobuf-compiler protobuf-compiler-grpc python3 python3-venv rclone rsync sqlite3 zsh $(SSHFS_PACKAGES)
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
@@ -18,7 +20,7 @@ PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap systemd-container
 BENCH_PACKAGES := curl fio golang-go golang-google-grpc-dev openssl
 CLUSTER_BENCH_PACKAGES := curl golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
-MOUNT_BENCH_PACKAGES := fuse3 git
+MOUNT_BENCH_PACKAGES := fuse3 git $(SSHFS_PACKAGES)
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
 FORMATTED := Package.swift Sources Tests
@@ -30,7 +32,7 @@ export BLOCKTREE_PYTHON := $(CURDIR)/.build/python/bin/python
 
 .PHONY: help
 help: ## Lists the targets.
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=18
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=19
 
 # Benchmarks use programs built like releases: without assertions, and depending only on the C library.
 SHIPPED := .build/shipped/release
@@ -50,6 +52,7 @@ test: ## Runs all tests, interoperability included; or those that FILTER names.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program prometheus promtool
+	@scripts/install-program openssh-server sshd
 	@scripts/install-conda grpcurl
 	scripts/swift build --build-tests
 	scripts/test $(if $(FILTER),'$(FILTER)')
@@ -144,10 +147,23 @@ bench-messages: ## Builds for release, and measures messages, beside NATS and Er
 		$(SHIPPED)/btbench relay --json .build/bench-relay.json $(BENCH_OPTIONS) || status=1; exit $$status
 
 .PHONY: bench-mount
-bench-mount: ## Builds for release, and measures a mounted directory beside a folder of the disk.
+bench-mount: ## Builds for release, and measures a mounted directory beside sshfs and a folder of the disk.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(MOUNT_BENCH_PACKAGES)
+	@scripts/install-program openssh-server sshd
 	$(build-shipped) btbench btnode btrpc
 	$(SHIPPED)/btbench mount --json .build/bench-mount.json $(BENCH_OPTIONS)
+
+.PHONY: bench-directories
+bench-directories: ## Builds for release, and measures a directory of a million names beside one of a thousand.
+	@scripts/install-packages $(SHIPPED_PACKAGES)
+	$(build-shipped) btbench btnode btrpc
+	$(SHIPPED)/btbench directories --json .build/bench-directories.json $(BENCH_OPTIONS)
+
+.PHONY: bench-leases
+bench-leases: ## Builds for release, and measures failover while 1,000 clients hold leases, and without leases.
+	@scripts/install-packages $(SHIPPED_PACKAGES)
+	$(build-shipped) btbench btnode btrpc
+	$(SHIPPED)/btbench leases --json .build/bench-leases.json $(BENCH_OPTIONS)
 
 .PHONY: bench-safeguards
 bench-safeguards: ## Builds for release, and measures former versions, limits on space, and one file out of a backup.

@@ -14,7 +14,8 @@ struct BTBench: AsyncParsableCommand {
     subcommands: [
       NodeCommand.self, ClusterCommand.self, ClusterLoadCommand.self, ReadsCommand.self, RoutesCommand.self,
       ActorMessagesCommand.self, RelayCommand.self, MessageEchoCommand.self, MountBenchCommand.self, TableCommand.self,
-      SafeguardsCommand.self, BusyCoreCommand.self,
+      SafeguardsCommand.self, BusyCoreCommand.self, DirectoriesCommand.self, LeasesCommand.self,
+      HoldLeasesCommand.self,
     ],
     defaultSubcommand: NodeCommand.self)
 

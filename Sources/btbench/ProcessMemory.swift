@@ -2,7 +2,7 @@
 
 internal import Foundation
 
-/// The peak of a process's resident memory (proc_pid_status(5), VmHWM).
+/// A process's resident memory (proc_pid_status(5)).
 struct ProcessMemory: Sendable {
   let pid: Int32
 
@@ -15,10 +15,17 @@ struct ProcessMemory: Sendable {
   }
 
   /// The peak in millions of bytes; nil if the process has ended.
-  var peakMegabytes: Double? {
+  var peakMegabytes: Double? { self.megabytes("VmHWM:") }
+
+  /// The current size of heap and stacks, without program code, in millions of bytes; nil if the process has ended.
+  var anonymousMegabytes: Double? { self.megabytes("RssAnon:") }
+
+  private func megabytes(_ field: String) -> Double? {
     guard let text = try? String(contentsOfFile: "/proc/\(self.pid)/status", encoding: .utf8) else { return nil }
-    for line in text.split(separator: "\n") where line.hasPrefix("VmHWM:") {
-      return line.split(separator: " ").dropFirst().first.flatMap { Double($0) }.map { $0 * 1_024 / 1e6 }
+    for line in text.split(separator: "\n") where line.hasPrefix(field) {
+      return line.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Double($0) }.map {
+        $0 * 1_024 / 1e6
+      }
     }
     return nil
   }

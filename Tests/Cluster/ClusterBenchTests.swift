@@ -25,9 +25,30 @@ private struct BenchReport: Decodable {
 
   var figures: [Figure]
   var rows: [Row]
+  var notes: [String]
 
   func values(_ name: String) throws -> [Double] {
     try #require(self.figures.first { $0.name == name }, "\(name)").values
+  }
+
+  /// Expects one positive value for each of these figures.
+  func expectMeasured(_ names: [String]) throws {
+    for name in names {
+      let values = try self.values(name)
+      #expect(values.count == 1 && values.allSatisfy { $0 > 0 && $0.isFinite }, "\(name)")
+    }
+  }
+
+  /// Runs a benchmark with `--quick`, and expects that it leaves no files behind.
+  static func ofQuickRun(_ arguments: [String], environment: [String: String] = [:]) async throws -> BenchReport {
+    let scratch = try Scratch()
+    let results = try Scratch()
+    defer { withExtendedLifetime(results) {} }
+    let json = "\(results.path)/report.json"
+    try await Program.succeed(
+      "btbench", arguments + ["--quick", "--dir", scratch.path, "--json", json], environment: environment)
+    #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
+    return try BenchReport(contentsOf: json)
   }
 
   init(contentsOf path: String) throws {
@@ -59,6 +80,34 @@ struct ClusterBenchTests {
       }
     }
     #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
+  }
+
+  @Test("the benchmark measures a watch at the leader and at another member")
+  func watch() async throws {
+    let report = try await BenchReport.ofQuickRun(["cluster", "--peer", "blocktree", "--only", "files"])
+    for name in ["watch.p50", "watch.p99", "watch.follower.p50", "watch.follower.p99"] {
+      #expect(try report.values("blocktree.\(name)").count == 1)
+    }
+  }
+
+  @Test("the benchmark compares a large directory with a small one")
+  func directories() async throws {
+    let report = try await BenchReport.ofQuickRun(["directories"])
+    for size in ["small", "large"] {
+      try report.expectMeasured(["fill", "change.1", "change.16", "list", "find.time"].map { "\($0).\(size)" })
+      // A cold lookup reads at least one sector of 4 KiB.
+      #expect(try report.values("find.read.\(size)").allSatisfy { $0 >= 4 })
+      #expect(try report.values("find.memory.\(size)").count == 1)
+    }
+    let row = try #require(report.rows.first { $0.name == "large directory: files created and removed, 1 in flight" })
+    #expect(try row.ratio?.median == report.values("change.1.large")[0] / report.values("change.1.small")[0])
+  }
+
+  @Test("the benchmark measures failover with and without leases")
+  func leases() async throws {
+    let report = try await BenchReport.ofQuickRun(["leases"])
+    try report.expectMeasured(["failover.unleased", "failover.elsewhere", "failover.leased"])
+    #expect(report.rows.count == 2 && report.rows.allSatisfy { $0.ratio != nil })
   }
 
   @Test("the benchmark prints its results, and fails, when a member does not stop")
@@ -135,25 +184,55 @@ struct ReadRoutesBenchTests {
   "btbench mount", .timeLimit(.minutes(15)), .timed,
   .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
 struct MountBenchTests {
+  private static let loads = [
+    "large.write", "large.read", "random.read", "small.create", "small.create-synced", "small.stat",
+    "small.stat-repeated", "small.unlink", "tree.tar", "tree.git-status", "tree.git-status-repeated",
+  ]
+  private static let sshd = Built.package.appending(path: ".build/openssh-server/usr/sbin/sshd").path()
+
+  private static func measure(_ kinds: [String], _ options: [String] = [], environment: [String: String] = [:])
+    async throws -> BenchReport
+  {
+    try await BenchReport.ofQuickRun(
+      ["mount", "--members", "1"] + kinds.flatMap { ["--kind", $0] } + options, environment: environment)
+  }
+
+  private static func canRunSSHFS() async throws -> Bool {
+    guard (try? Program.path(of: "sshfs")) != nil, FileManager.default.isExecutableFile(atPath: self.sshd) else {
+      return false
+    }
+    return try await Program.run("unshare", ["--user", "true"]).status == 0
+  }
+
   @Test("the benchmark compares a mounted directory with a folder on the disk, and leaves no files behind")
   func quick() async throws {
-    let scratch = try Scratch()
-    let results = try Scratch()
-    let json = "\(results.path)/report.json"
-    try await Program.succeed(
-      "btbench", ["mount", "--quick", "--members", "1", "--dir", scratch.path, "--json", json])
-    let report = try BenchReport(contentsOf: json)
-    let loads = [
-      "large.write", "large.read", "random.read", "small.create", "small.stat", "small.unlink", "tree.tar",
-      "tree.git-status",
-    ]
-    for name in loads.flatMap({ load in ["disk", "mount", "cached"].map { "\(load).\($0)" } }) {
-      let values = report.figures.first { $0.name == name }?.values ?? []
-      #expect(values.count == 1 && values.allSatisfy { $0 > 0 && $0.isFinite }, "\(name)")
-    }
+    let mounts = ["mount", "unleased", "cached"]
+    let report = try await Self.measure(["disk", "async"] + mounts)
+    try report.expectMeasured(Self.loads.flatMap { load in (["disk"] + mounts).map { "\(load).\($0)" } })
+    try report.expectMeasured(mounts.map { "tree.git-status-cold.\($0)" } + ["small.create.async", "tree.tar.async"])
+    #expect(!report.figures.contains { $0.name == "large.read.async" || $0.name.hasSuffix(".sshfs") })
     let row = try #require(report.rows.first { $0.name == "mounted: large file, read" })
     let (own, disk) = (try report.values("large.read.mount")[0], try report.values("large.read.disk")[0])
     #expect(row.blocktree?.median == own && row.beside?.median == disk && row.ratio?.median == own / disk)
-    #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
+  }
+
+  @Test(
+    "the benchmark compares a mounted directory with sshfs",
+    .enabled("It needs sshfs, user namespaces, and 'scripts/install-program openssh-server sshd'.") {
+      try await MountBenchTests.canRunSSHFS()
+    })
+  func sshfs() async throws {
+    let report = try await Self.measure(["mount", "sshfs"], ["--sshd", Self.sshd])
+    try report.expectMeasured((Self.loads + ["tree.git-status-cold"]).map { "\($0).sshfs" })
+    let row = try #require(report.rows.first { $0.name == "mounted: large file, read, beside sshfs" })
+    #expect(try row.beside?.median == report.values("large.read.sshfs")[0])
+  }
+
+  @Test("the benchmark measures the other folders if the programs for sshfs are missing")
+  func withoutSSHFS() async throws {
+    let report = try await Self.measure(
+      ["disk", "sshfs"], ["--only", "small"], environment: ["PATH": "/nonexistent"])
+    try report.expectMeasured(["small.create.disk"])
+    #expect(report.notes.count == 1 && report.notes.allSatisfy { $0.contains("ssh") }, "\(report.notes)")
   }
 }

@@ -54,9 +54,9 @@ struct BlocktreeCluster: MeasuredCluster {
     }
   }
 
-  private func launch(_ member: Int) async throws {
+  private func launch(_ member: Int, options: [String] = []) async throws {
     let process = try self.members.start(
-      member, self.programs.btnodePath, ["run", "--dir", self.nodeDirectory(member)], log: self.log)
+      member, self.programs.btnodePath, ["run", "--dir", self.nodeDirectory(member)] + options, log: self.log)
     guard let line = try await process.line(within: Self.processTimeout), line.hasPrefix("ready ") else {
       throw BenchFailure("member \(member) did not become ready\(ExternalProgram.tail(of: self.log))")
     }
@@ -67,12 +67,39 @@ struct BlocktreeCluster: MeasuredCluster {
     try await self.waitForLeader()
   }
 
+  /// Stops all members and starts them again, so that their caches are empty. They then do not verify their stores in
+  /// the background, and read only what clients request.
+  func restartWithoutScrubbing() async throws {
+    let settings = "\(self.homeDirectory)/without-scrubbing.json"
+    try #"{"scrub": {"rateBytes": 0}}"#.write(toFile: settings, atomically: true, encoding: .utf8)
+    try await self.stop()
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for member in self.members.indices {
+        group.addTask { try await self.launch(member, options: ["--config", settings]) }
+      }
+      try await group.waitForAll()
+    }
+    try await self.waitForLeader()
+  }
+
   // MARK: Leader
 
   private func address(_ member: Int) throws -> String { try NodePrograms.address(of: self.nodeDirectory(member)) }
 
-  /// Queries exactly this member. A normal client could be answered by another one.
-  private func status(of member: Int) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
+  /// The addresses of all members, beginning with that of `first`.
+  func addresses(from first: Int) throws -> [String] {
+    try self.members.indices.map { try self.address((first + $0) % self.members.indices.count) }
+  }
+
+  /// The owner's profile, for a client that knows all members and connects to `first` first.
+  func profile(startingAt first: Int) throws -> Profile {
+    try Profile(contentsOf: self.ownerProfile).starting(from: self.addresses(from: first))
+  }
+
+  /// Connects to exactly this member. A normal client could be answered by another one.
+  func withConnection<Result: Sendable>(
+    to member: Int, _ body: (NodeConnection) async throws -> Result
+  ) async throws -> Result {
     let profile = try Profile(contentsOf: self.ownerProfile)
     let identity = profile.caller.map {
       TransportSecurity.Identity(chain: $0.credential.chain, key: $0.keys.signing)
@@ -81,12 +108,16 @@ struct BlocktreeCluster: MeasuredCluster {
     let address = try NetworkAddress(parsing: self.address(member))
     let path = try TreePath(parsing: self.processPath(member))
     return try await Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
-      .withConnection(to: address, expecting: path) { connection in
-        var options = CallOptions.defaults
-        options.timeout = Self.statusTimeout
-        return try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
-          .getStatus(.init(), options: options)
-      }
+      .withConnection(to: address, expecting: path, body)
+  }
+
+  private func status(of member: Int) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
+    try await self.withConnection(to: member) { connection in
+      var options = CallOptions.defaults
+      options.timeout = Self.statusTimeout
+      return try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
+        .getStatus(.init(), options: options)
+    }
   }
 
   func leader() async throws -> Int? {
@@ -146,8 +177,7 @@ struct BlocktreeCluster: MeasuredCluster {
     executable: String, arguments: [String]
   ) {
     let first = specification.operation == .gap ? 0 : leader
-    let addresses = self.members.indices.map { (first + $0) % self.members.indices.count }
-      .compactMap { try? self.address($0) }
+    let addresses = (try? self.addresses(from: first)) ?? []
     return (
       "\(BTBench.programDirectory)/btbench",
       [

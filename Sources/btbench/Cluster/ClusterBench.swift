@@ -70,6 +70,7 @@ struct ClusterBench: Sendable {
     return loads + [
       SystemComparison("large file, written", "blocktree.transfer.write"),
       SystemComparison("large file, read", "blocktree.transfer.read", beside: files),
+      SystemComparison("a change seen by a watcher at another process", "blocktree.watch.follower.p50"),
       Self.comparisonWithEtcd("gap after kill -9 of the leader", "failover.gap"),
       Self.comparisonWithEtcd("idle, a member", "idle.member"),
     ]
@@ -215,7 +216,7 @@ struct ClusterBench: Sendable {
       operation: .gap, loadMilliseconds: Self.failoverTrialMilliseconds, preparationMilliseconds: 0)
     let leader = try await cluster.waitForLeader()
     async let writing = cluster.run(specification, leader: leader)
-    try await Task.sleep(for: .milliseconds(Int.random(in: 1_500...2_500)))
+    try await Task.sleep(for: WriteGap.timeUntilKill)
     try await cluster.members.kill(leader)
     let summary = try await writing
     figures.add("\(system).failover.gap", summary.outageMilliseconds, "ms")
@@ -239,6 +240,9 @@ struct ClusterBench: Sendable {
       try await site.withFileLoads(leader, self.fileLoadScale) {
         try await $0.measureSmallFiles(&own)
         try await $0.measureWatch(&own)
+        if let follower = site.members.indices.first(where: { $0 != leader }) {
+          try await $0.measureWatch(atMember: follower, of: site, &own)
+        }
       }
     default: try await self.measureStoreRecovery(site, leader, &own)
     }

@@ -68,31 +68,10 @@ struct ClusterLoad: Sendable {
     let configuration = ClientConfiguration(timeout: timeout)
     return try await withClient(self.clientProfile, configuration: configuration) { client in
       try await client.withSectorSession { session in
-        var latencies = LatencyHistogram()
-        var failures = 0
-        var gap = Duration.zero
-        var last: ContinuousClock.Instant?
-        let start = ContinuousClock.now
-        while ContinuousClock.now - start < self.duration {
+        try await WriteGap.measure(for: self.duration) {
           let commit = try supply.nextCommit(1)
-          let begun = ContinuousClock.now
-          do {
-            _ = try await session.commit(commit.request)
-            let now = ContinuousClock.now
-            latencies.record(now - begun)
-            if let last { gap = max(gap, now - last) }
-            last = now
-          } catch is BlocktreeError {
-            failures += 1
-            try await Task.sleep(for: .milliseconds(1))
-          }
+          return { _ = try await session.commit(commit.request) }
         }
-        let end = ContinuousClock.now
-        gap = max(gap, end - (last ?? start))
-        return LoadResult(
-          operations: latencies.total, failures: failures, seconds: (end - start) / .seconds(1),
-          processorSeconds: ProcessorTime.ofThisProcess, latencies: latencies.counts,
-          gapMilliseconds: gap / .milliseconds(1))
       }
     }
   }

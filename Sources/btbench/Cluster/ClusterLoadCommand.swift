@@ -20,7 +20,7 @@ struct ClusterLoadCommand: AsyncParsableCommand {
   /// The start of the measurement, in milliseconds since 1970.
   @Option var at: Int64
   /// The timeout of an operation in milliseconds, for the operation `gap`.
-  @Option(name: .customLong("patience")) var operationTimeoutMilliseconds = 50
+  @Option(name: .customLong("patience")) var operationTimeoutMilliseconds = WriteGap.timeoutMilliseconds
 
   func validate() throws {
     guard (1...4_096).contains(self.inFlight), (1...64).contains(self.connections),

@@ -47,7 +47,7 @@ struct FolderLoads: Sendable {
     return ConcurrentLoad.rate(self.pieceCount * piece.count, since: start) / 1e6
   }
 
-  /// Reads 4 KiB at random positions of the file; in reads per second.
+  /// Reads 4 KiB at random positions of the file, never twice at the same one; in reads per second.
   func measureRandomReadRate() throws -> Double {
     try Self.dropFromPageCache(self.largeFilePath)
     var block = [UInt8](repeating: 0, count: Self.smallByteCount)
@@ -56,13 +56,14 @@ struct FolderLoads: Sendable {
     defer { close(file) }
     // Disable read-ahead.
     try Self.adviseKernel(file, POSIX_FADV_RANDOM, self.largeFilePath)
+    let order = (0..<blockCount).shuffled()
     let start = ContinuousClock.now
     let deadline = start + self.scale.loadDuration
     var count = 0
     repeat {
-      try Self.readAll(&block, file, at: Int.random(in: 0..<blockCount) * block.count, self.largeFilePath)
+      try Self.readAll(&block, file, at: order[count] * block.count, self.largeFilePath)
       count += 1
-    } while deadline > .now
+    } while count < order.count && deadline > .now
     return ConcurrentLoad.rate(count, since: start)
   }
 
@@ -77,11 +78,14 @@ struct FolderLoads: Sendable {
   }
 
   /// Creates files of 4 KiB; in files per second.
-  func measureCreationRate() throws -> Double {
+  ///
+  /// - Parameter syncs: whether to call `fsync` before `close`.
+  func measureCreationRate(syncs: Bool) throws -> Double {
     let bytes = PseudorandomData.bytes(Self.smallByteCount)
     return try self.measureFileRate { path in
       let file = try Self.openFile(path, O_WRONLY | O_CREAT | O_EXCL)
       try Self.writeAll(bytes, file, path)
+      if syncs { try Self.requireZero(fsync(file), "fsync", path) }
       try Self.requireZero(close(file), "close", path)
     }
   }
@@ -90,6 +94,17 @@ struct FolderLoads: Sendable {
     let status = UnsafeMutablePointer<stat>.allocate(capacity: 1)
     defer { status.deallocate() }
     return try self.measureFileRate { try Self.requireZero(lstat($0, status), "stat", $0) }
+  }
+
+  /// Calls `lstat` on all small files again and again, for the load time; in files per second.
+  func measureRepeatedStatRate() throws -> Double {
+    let start = ContinuousClock.now
+    var count = 0
+    repeat {
+      _ = try self.measureStatRate()
+      count += self.smallFileCount
+    } while start + self.scale.loadDuration > .now
+    return ConcurrentLoad.rate(count, since: start)
   }
 
   func measureRemovalRate() throws -> Double {

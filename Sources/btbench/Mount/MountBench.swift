@@ -16,57 +16,46 @@ enum MountPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
   case tree
 }
 
-/// The kind of folder that is measured.
-enum FolderKind: String, CaseIterable, Sendable {
-  case disk
-  case mount
-  /// A mount that caches names and attributes for a second.
-  case cached
-
-  var text: String {
-    switch self {
-    case .disk: "disk"
-    case .mount: "mounted"
-    case .cached: "mounted with --cache 1"
-    }
-  }
-
-  /// The options of `btrpc mount`; nil for a folder that is not mounted.
-  var mountOptions: [String]? {
-    switch self {
-    case .disk: nil
-    case .mount: []
-    case .cached: ["--cache", "1"]
-    }
-  }
-}
-
 /// Measures a mounted directory with ordinary file operations, as other programs use it.
 struct MountBench: Sendable {
   let phases: [MountPhase]
+  let folderKinds: [FolderKind]
   let scale: Scale
+  /// The pause before `git status` is repeated.
+  let gitPause: Duration
   let memberCount: Int
   let runCount: Int
   /// An existing directory, which the caller must remove.
   let workDirectory: String
   let btnodePath: String
   let btrpcPath: String
+  let sshdPath: String
 
   static let full = Scale(
     loadMilliseconds: 5_000, transferByteCount: 1 << 30, fileCount: 10_000, readInodeCount: 0, syncedByteCount: 0)
   static let quick = Scale(
     loadMilliseconds: 100, transferByteCount: 8 << 20, fileCount: 100, readInodeCount: 0, syncedByteCount: 0)
 
-  private static let comparisonsWithDisk: [SystemComparison] = [FolderKind.mount, .cached].flatMap { way in
-    [
-      ("large file, written", "large.write"), ("large file, read", "large.read"),
-      ("4 KiB read in random places", "random.read"), ("small files made", "small.create"),
-      ("small files looked at", "small.stat"), ("small files removed", "small.unlink"),
-      ("tar of many files", "tree.tar"), ("git status there", "tree.git-status"),
-    ].map { name, figure in
-      SystemComparison(
-        "\(way.text): \(name)", "\(figure).\(way)",
-        beside: [.init(name: "disk", figure: "\(figure).\(FolderKind.disk)")])
+  private static let comparedFigures = [
+    ("large file, written", "large.write"), ("large file, read", "large.read"),
+    ("4 KiB read in random places", "random.read"), ("small files made", "small.create"),
+    ("small files made with fsync", "small.create-synced"), ("small files looked at", "small.stat"),
+    ("small files looked at repeatedly", "small.stat-repeated"), ("small files removed", "small.unlink"),
+    ("tar of many files", "tree.tar"), ("git status there", "tree.git-status"),
+    ("git status, mounted afresh", "tree.git-status-cold"), ("git status, after a pause", "tree.git-status-repeated"),
+  ]
+
+  /// Compares each measured figure of our mounts with the disk, and with sshfs if that was measured.
+  private static func comparisons(of figures: Figures) -> [SystemComparison] {
+    FolderKind.allCases.filter { $0.mountOptions != nil }.flatMap { kind in
+      self.comparedFigures.filter { figures["\($0.1).\(kind)"] != nil }.flatMap { name, figure in
+        func comparison(_ title: String, with other: FolderKind) -> SystemComparison {
+          SystemComparison(title, "\(figure).\(kind)", beside: [.init(name: other.text, figure: "\(figure).\(other)")])
+        }
+        let withDisk = comparison("\(kind.text): \(name)", with: .disk)
+        guard figures["\(figure).\(FolderKind.sshfs)"] != nil else { return [withDisk] }
+        return [withDisk, comparison("\(kind.text): \(name), beside sshfs", with: .sshfs)]
+      }
     }
   }
 
@@ -75,7 +64,8 @@ struct MountBench: Sendable {
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
     return Report(
-      scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisonsWithDisk, runResults: record)
+      scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons(of: record.figures),
+      runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
@@ -89,7 +79,7 @@ struct MountBench: Sendable {
     }
     for run in 1...self.runCount {
       record.figures.currentRound = run
-      for way in FolderKind.allCases {
+      for way in self.folderKinds {
         FileHandle.standardError.write(Data("run \(run) of \(self.runCount): \(way.rawValue)\n".utf8))
         try await record.attempt("run \(run), \(way.text)", log: self.log) { record in
           try await self.measureFolder(way, site, archive, &record)
@@ -100,45 +90,49 @@ struct MountBench: Sendable {
   }
 
   private func measureFolder(
-    _ folderKind: FolderKind, _ site: BlocktreeCluster, _ archive: TarAndGitLoads, _ record: inout RunResults
+    _ kind: FolderKind, _ site: BlocktreeCluster, _ archive: TarAndGitLoads, _ record: inout RunResults
   ) async throws {
-    let folder = "\(self.workDirectory)/\(folderKind.rawValue)"
-    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    guard let options = folderKind.mountOptions else {
-      try await self.measurePhases(folder, folderKind, [], archive, &record)
-      return try FileManager.default.removeItem(atPath: folder)
+    let sshDirectory = URL(fileURLWithPath: "\(self.workDirectory)/ssh").path
+    defer { try? FileManager.default.removeItem(atPath: sshDirectory) }
+    var folder = try await self.makeFolder(kind, site, sshDirectory: sshDirectory)
+    defer { folder.forceUnmount() }
+    try await folder.mountAfresh()
+    // Remove the remains of a failed run.
+    try await Self.removeContents(folder.path)
+    for phase in self.phases where kind != .async || phase == .small || phase == .tree {
+      try Task.checkCancellation()
+      try await record.attempt("run \(record.figures.currentRound), \(kind.text), \(phase)", log: self.log) { record in
+        _ = folder.takeBusyCores()
+        try await self.measurePhase(phase, &folder, archive, &record.figures)
+        if let cores = folder.takeBusyCores() { record.figures.add("\(phase).processor.\(kind)", cores, "cores") }
+      }
+      // Without its mount, the next phase would measure the disk.
+      if !folder.isUsable { try await folder.mountAfresh() }
     }
-    let mount = try await BenchMount(
-      BlocktreeCluster.testDirectory, at: folder, options, profile: site.ownerProfile, tool: self.btrpcPath,
-      log: self.log)
-    do {
-      try await self.measurePhases(folder, folderKind, site.members.pids + [mount.pid], archive, &record)
-      try await mount.unmount()
-    } catch {
-      mount.forceUnmount()
-      throw error
-    }
+    try await Self.removeContents(folder.path)
+    try await folder.unmount()
   }
 
-  /// - Parameter pids: the processes that serve the folder.
-  private func measurePhases(
-    _ folder: String, _ folderKind: FolderKind, _ pids: [Int32], _ archive: TarAndGitLoads, _ record: inout RunResults
-  ) async throws {
-    // Remove the remains of a failed run.
-    try await Self.removeContents(folder)
-    for phase in self.phases {
-      try Task.checkCancellation()
-      try await record.attempt("run \(record.figures.currentRound), \(folderKind.text), \(phase)", log: self.log) {
-        record in
-        let before = (time: ContinuousClock.now, processor: ProcessorTime.of(pids))
-        try await self.measurePhase(phase, folder, folderKind, archive, &record.figures)
-        guard !pids.isEmpty else { return }
-        let seconds = (ContinuousClock.now - before.time) / .seconds(1)
-        record.figures.add(
-          "\(phase).processor.\(folderKind)", (ProcessorTime.of(pids) - before.processor) / seconds, "cores")
+  /// Prepares a folder without mounting it. For sshfs, the server runs until the folder is released.
+  ///
+  /// - Parameter sshDirectory: an absolute path for the server and the files that it serves; must not exist.
+  private func makeFolder(_ kind: FolderKind, _ site: BlocktreeCluster, sshDirectory: String) async throws
+    -> MeasuredFolder
+  {
+    let path = "\(self.workDirectory)/\(kind.rawValue)"
+    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
+    if let options = kind.mountOptions {
+      return MeasuredFolder(kind, at: path, memberPids: site.members.pids) {
+        try await BenchMount(
+          BlocktreeCluster.testDirectory, at: path, options, profile: site.ownerProfile, tool: self.btrpcPath,
+          log: self.log)
       }
     }
-    try await Self.removeContents(folder)
+    guard kind == .sshfs else { return MeasuredFolder(kind, at: path) { nil } }
+    let server = try await SSHServer.start(self.sshdPath, in: sshDirectory)
+    let served = "\(sshDirectory)/files"
+    try FileManager.default.createDirectory(atPath: served, withIntermediateDirectories: false)
+    return MeasuredFolder(kind, at: path) { try await BenchMount(served, servedBy: server, at: path, log: self.log) }
   }
 
   private static func removeContents(_ folder: String) async throws {
@@ -148,32 +142,49 @@ struct MountBench: Sendable {
   }
 
   private func measurePhase(
-    _ phase: MountPhase, _ folder: String, _ folderKind: FolderKind, _ archive: TarAndGitLoads, _ figures: inout Figures
+    _ phase: MountPhase, _ folder: inout MeasuredFolder, _ archive: TarAndGitLoads, _ figures: inout Figures
   ) async throws {
-    let loads = FolderLoads(folder: folder, scale: self.scale)
-    let tree = "\(folder)/tree"
-    func add(_ name: String, _ unit: String, _ body: @escaping @Sendable () throws -> Double) async throws {
+    let loads = FolderLoads(folder: folder.path, scale: self.scale)
+    let tree = "\(folder.path)/tree"
+    func add(_ name: String, _ unit: String, _ body: () async throws -> Double) async throws {
+      let value = try await folder.countingProcessorTime(body)
+      figures.add("\(phase).\(name).\(folder.kind)", value, unit)
+    }
+    func addBlocking(_ name: String, _ unit: String, _ body: @escaping @Sendable () throws -> Double) async throws {
       // Use the thread pool, because these calls block on the mount.
-      let value = try await NIOThreadPool.singleton.runIfActive(body)
-      figures.add("\(phase).\(name).\(folderKind)", value, unit)
+      try await add(name, unit) { try await NIOThreadPool.singleton.runIfActive(body) }
     }
     switch phase {
     case .large:
-      try await add("write", "MB/s") { try loads.measureWriteMegabyteRate() }
-      try await add("read", "MB/s") { try loads.measureReadMegabyteRate() }
+      try await addBlocking("write", "MB/s") { try loads.measureWriteMegabyteRate() }
+      try await folder.mountAfresh()
+      try await addBlocking("read", "MB/s") { try loads.measureReadMegabyteRate() }
     case .random:
       // The reads need the large file.
       if !self.phases.contains(.large) {
         _ = try await NIOThreadPool.singleton.runIfActive { try loads.measureWriteMegabyteRate() }
       }
-      try await add("read", "reads/s") { try loads.measureRandomReadRate() }
+      try await folder.mountAfresh()
+      try await addBlocking("read", "reads/s") { try loads.measureRandomReadRate() }
     case .small:
-      try await add("create", "files/s") { try loads.measureCreationRate() }
-      try await add("stat", "files/s") { try loads.measureStatRate() }
-      try await add("unlink", "files/s") { try loads.measureRemovalRate() }
+      try await addBlocking("create", "files/s") { try loads.measureCreationRate(syncs: false) }
+      guard folder.kind != .async else { return }
+      try await addBlocking("stat", "files/s") { try loads.measureStatRate() }
+      try await addBlocking("stat-repeated", "files/s") { try loads.measureRepeatedStatRate() }
+      try await addBlocking("unlink", "files/s") { try loads.measureRemovalRate() }
+      try await addBlocking("create-synced", "files/s") { try loads.measureCreationRate(syncs: true) }
+      _ = try await NIOThreadPool.singleton.runIfActive { try loads.measureRemovalRate() }
     case .tree:
-      figures.add("tree.tar.\(folderKind)", try await archive.measureExtractionSeconds(to: tree), "s")
-      figures.add("tree.git-status.\(folderKind)", try await archive.measureGitStatusSeconds(of: tree), "s")
+      try await add("tar", "s") { try await archive.measureExtractionSeconds(to: tree) }
+      guard folder.kind != .async else { return }
+      try await add("git-status", "s") { try await archive.measureGitStatusSeconds(of: tree) }
+      // The disk cannot be mounted afresh.
+      if folder.kind != .disk {
+        try await folder.mountAfresh()
+        try await add("git-status-cold", "s") { try await archive.measureGitStatusSeconds(of: tree) }
+      }
+      try await Task.sleep(for: self.gitPause)
+      try await add("git-status-repeated", "s") { try await archive.measureGitStatusSeconds(of: tree) }
     }
   }
 }

@@ -6,10 +6,12 @@ internal import ArgumentParser
 struct MountBenchCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "mount",
-    abstract: "Measures a mounted directory, and compares it with a local folder.",
+    abstract: "Measures a mounted directory, and compares it with a local folder and with sshfs.",
     discussion: """
-      Three processes of this machine serve the directory, over mutual TLS. It is mounted twice: with the defaults of \
-      'btrpc mount', and with '--cache 1'. Each run measures the folders one after the other.
+      Three processes of this machine serve the directory, over mutual TLS. It is mounted with the defaults of 'btrpc \
+      mount' (mount), with '--no-leases' (unleased), with '--async' (async), and with '--cache 1' (cached). sshfs uses \
+      an sshd of its own on the loopback interface; both programs are optional. Each run measures the folders one \
+      after the other.
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
@@ -18,6 +20,16 @@ struct MountBenchCommand: AsyncParsableCommand {
       "Run only this phase; may be repeated: \(MountPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
       valueName: "name"))
   var only: [MountPhase] = []
+
+  @Option(
+    name: .customLong("kind"),
+    help: ArgumentHelp(
+      "Measure only this kind of folder; may be repeated: "
+        + "\(FolderKind.allCases.map(\.rawValue).joined(separator: ", ")).", valueName: "name"))
+  var kinds: [FolderKind] = []
+
+  @Option(help: ArgumentHelp("The sshd executable. If it does not exist, an installed one is used.", valueName: "file"))
+  var sshd = ".build/openssh-server/usr/sbin/sshd"
 
   @Option(help: "How many processes serve the directory.")
   var members = 3
@@ -37,10 +49,11 @@ struct MountBenchCommand: AsyncParsableCommand {
     try await self.common.measureAndPrint { directory in
       let bench = MountBench(
         phases: MountPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) },
-        scale: self.common.quick ? MountBench.quick : MountBench.full, memberCount: self.members,
+        folderKinds: FolderKind.allCases.filter { self.kinds.isEmpty || self.kinds.contains($0) },
+        scale: self.common.quick ? MountBench.quick : MountBench.full,
+        gitPause: self.common.quick ? .milliseconds(100) : .seconds(6), memberCount: self.members,
         runCount: self.runs ?? (self.common.quick ? 1 : 3), workDirectory: directory,
-        btnodePath: self.common.btnodePath,
-        btrpcPath: self.common.btrpcPath)
+        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath, sshdPath: self.sshd)
       return await bench.run()
     }
   }

@@ -44,7 +44,9 @@ struct TarAndGitLoads: Sendable {
   /// Extracts the archive, and returns the duration in seconds.
   func measureExtractionSeconds(to folder: String) async throws -> Double {
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: false)
-    return try await self.runShellReturningSeconds("tar --extract --file '\(self.archivePath)' --directory '\(folder)'")
+    // Let root extract like other users: sshfs cannot give files to root.
+    return try await self.runShellReturningSeconds(
+      "tar --extract --no-same-owner --file '\(self.archivePath)' --directory '\(folder)'")
   }
 
   /// Runs `git status`, which must find no changes. Returns the duration in seconds.
@@ -60,8 +62,14 @@ struct TarAndGitLoads: Sendable {
 
   @discardableResult
   private func runShellReturningSeconds(_ lines: String) async throws -> Double {
-    let start = ContinuousClock.now
-    _ = try await ExternalProgram.run("bash", ["-euc", lines], log: self.log)
-    return (ContinuousClock.now - start) / .seconds(1)
+    // Let the shell measure: this process polls for its end, and notices it up to 50 ms late.
+    let script = """
+      start=${EPOCHREALTIME/[.,]/}
+      \(lines)
+      echo $((${EPOCHREALTIME/[.,]/} - start))
+      """
+    let output = try await ExternalProgram.run("bash", ["-euc", script], log: self.log)
+    guard let microseconds = output.last.flatMap({ Double($0) }) else { throw BenchFailure("bash printed no duration") }
+    return microseconds / 1e6
   }
 }

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+internal import Foundation
+
+/// The parts of the directories benchmark that can run on their own.
+enum DirectoryPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+  /// Creating and removing files.
+  case change
+  /// Listing all names.
+  case list
+  /// Finding names after a restart of all processes.
+  case find
+}
+
+/// Compares a large directory with a small one, in a cluster of three processes.
+struct DirectoriesBench: Sendable {
+  let phases: [DirectoryPhase]
+  /// `fileCount` is the number of names in the large directory.
+  let scale: Scale
+  let runCount: Int
+  /// An existing directory, which the caller must remove.
+  let workDirectory: String
+  let btnodePath: String
+  let btrpcPath: String
+
+  private static let smallNameCount = 1_000
+  private static let inFlightCounts = [1, 16]
+  /// The number of lookups that show whether memory keeps growing.
+  private static let furtherLookupCount = 1_000
+
+  private enum Size: CaseIterable {
+    case small
+    case large
+  }
+
+  private static let comparisons: [SystemComparison] = [
+    ("files created and removed, 1 in flight", "change.1"), ("files created and removed, 16 in flight", "change.16"),
+    ("listed", "list"), ("a name found, cold", "find.time"), ("a name found, cold: bytes read", "find.read"),
+    ("a name found, cold: memory", "find.memory"),
+  ].map { name, figure in
+    SystemComparison(
+      "large directory: \(name)", "\(figure).\(Size.large)",
+      beside: [.init(name: "\(Format.number(Double(Self.smallNameCount))) names", figure: "\(figure).\(Size.small)")])
+  }
+
+  func run() async -> Report {
+    let record = await RunResults.gather { try await self.run(&$0) }
+    return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
+  }
+
+  private func run(_ record: inout RunResults) async throws {
+    let site = try BlocktreeCluster(
+      3, node: self.btnodePath, tool: self.btrpcPath, directory: "\(self.workDirectory)/domain")
+    let isFilled = try await record.attempt("creation of the names", log: site.log) { record in
+      try await site.start()
+      try await site.btrpc("cluster", "raise-format")
+      for size in Size.allCases {
+        FileHandle.standardError.write(Data("filling the \(size) directory\n".utf8))
+        let rate = try await self.withLoads(size, site) { try await $0.measureFillRate() }
+        record.figures.add("fill.\(size)", rate, "names/s")
+      }
+    }
+    guard isFilled else { return }
+    for phase in self.phases {
+      for run in 1...self.runCount {
+        record.figures.currentRound = run
+        FileHandle.standardError.write(Data("\(phase): run \(run) of \(self.runCount)\n".utf8))
+        // Alternate the order, so that neither directory always comes first.
+        for size in run.isMultiple(of: 2) ? Size.allCases.reversed() : Size.allCases {
+          try await record.attempt("run \(run), \(phase), \(size)", log: site.log) {
+            try await self.measure(phase, size, site, &$0.figures)
+          }
+        }
+      }
+    }
+    try await record.attempt("end of the processes", log: site.log) { _ in try await site.stop() }
+  }
+
+  /// Calls `body` with a new client that is connected to the leader.
+  private func withLoads<Result>(
+    _ size: Size, _ site: BlocktreeCluster, _ body: (DirectoryLoads) async throws -> Result
+  ) async throws -> Result {
+    try await withClient(site.profile(startingAt: site.waitForLeader())) { client in
+      _ = try await client.stat(BlocktreeCluster.testDirectory)
+      return try await body(
+        DirectoryLoads(
+          client: client, directory: "\(BlocktreeCluster.testDirectory)/\(size)",
+          nameCount: size == .large ? self.scale.fileCount : Self.smallNameCount))
+    }
+  }
+
+  private func measure(_ phase: DirectoryPhase, _ size: Size, _ site: BlocktreeCluster, _ figures: inout Figures)
+    async throws
+  {
+    if phase == .find { try await site.restartWithoutScrubbing() }
+    try await self.withLoads(size, site) { loads in
+      switch phase {
+      case .change:
+        for inFlight in Self.inFlightCounts {
+          let rate = try await loads.measureChangeRate(inFlight: inFlight, for: self.scale.loadDuration)
+          figures.add("change.\(inFlight).\(size)", rate, "files/s")
+        }
+      case .list: figures.add("list.\(size)", try await loads.measureListingRate(), "names/s")
+      case .find: try await self.measureColdLookup(loads, size, pids: site.members.pids, &figures)
+      }
+    }
+  }
+
+  private func measureColdLookup(_ loads: DirectoryLoads, _ size: Size, pids: [Int32], _ figures: inout Figures)
+    async throws
+  {
+    func megabytes() throws -> Double {
+      let sizes = pids.compactMap { ProcessMemory(pid: $0).anonymousMegabytes }
+      guard sizes.count == pids.count else { throw BenchFailure("the memory of a process cannot be measured") }
+      return sizes.reduce(0, +)
+    }
+    // Let the work that follows a start finish.
+    try await Task.sleep(for: self.scale.loadDuration)
+    let memory = try megabytes()
+    let byteCount = try ProcessReads.byteCount(of: pids)
+    let start = ContinuousClock.now
+    try await loads.findRandomName()
+    let time = ContinuousClock.now - start
+    figures.add("find.read.\(size)", Double(try ProcessReads.byteCount(of: pids) - byteCount) / 1_024, "KiB")
+    figures.add("find.time.\(size)", time / .milliseconds(1), "ms")
+    figures.add("find.memory.\(size)", max(try megabytes() - memory, 0), "MB")
+    for _ in 0..<Self.furtherLookupCount { try await loads.findRandomName() }
+    figures.add("find.memory.many.\(size)", max(try megabytes() - memory, 0), "MB")
+  }
+}
