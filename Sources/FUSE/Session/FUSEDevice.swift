@@ -15,7 +15,7 @@ package final class FUSEDevice: Sendable {
 
   deinit { close(self.descriptor) }
 
-  /// Whether the kernel knows ``FUSENotification/expiredName(_:in:)``, from Linux 6.5 on. False before its first request.
+  /// Whether the kernel knows ``FUSENotification/expiredName(_:in:)``, from Linux 6.5 on. False until it has said so.
   package var canExpireNames: Bool { self.expiresNames.load(ordering: .relaxed) }
 
   func noteFeatures(_ features: KernelFeatures) {
