@@ -13,6 +13,11 @@ struct DirectoryChangeRequest: Sendable {
   let estimatedByteCount: Int
   /// The holder of leases that needs no recall for the names that the request changes.
   var leaseHolder: LeaseHolderID?
+  /// Whether the request only creates a file, so that a recall for it needs no lock in the holder's kernel.
+  var onlyCreates = false
+  /// The holder whose other requests alone may share a commit with this one. Otherwise the holder would get a recall
+  /// for its own change, which could wait for that very change.
+  var exclusiveLeaseHolder: LeaseHolderID? { self.onlyCreates ? nil : self.leaseHolder }
   /// Whether this process finishes the request even if another member leads: see `WriteForwardingVolume`.
   let forwardsCommitToLeader = WriteForwardingVolume.forwardsToLeader
   /// The operation that this request belongs to, if its reads must still be confirmed.

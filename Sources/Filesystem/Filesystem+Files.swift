@@ -615,7 +615,7 @@ extension Filesystem {
     ) async throws(FilesystemError) -> FileInfo? {
       let request = DirectoryChangeRequest(
         operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
-        leaseHolder: self.request.leaseHolder
+        leaseHolder: self.request.leaseHolder, onlyCreates: true
       ) {
         edit throws(FilesystemError) in
         edit.caller = self.request.caller

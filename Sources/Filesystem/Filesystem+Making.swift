@@ -88,7 +88,8 @@ extension Filesystem {
         let fileID = try await self.numbers.next(in: volume)
         let sectorSize = volume.sectorSize
         let change = DirectoryChangeRequest(
-          operation: request.identifiedOperation, estimatedByteCount: sectorSize, leaseHolder: request.leaseHolder
+          operation: request.identifiedOperation, estimatedByteCount: sectorSize, leaseHolder: request.leaseHolder,
+          onlyCreates: true
         ) {
           edit throws(FilesystemError) in
           edit.caller = request.caller

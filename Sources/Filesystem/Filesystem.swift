@@ -334,13 +334,12 @@ package final class Filesystem: Sendable {
       }
       var byteCount = 0
       let unconfirmedTerm = requests[responses.count].confirmation?.unconfirmedTerm
-      // Requests of a lease holder get their own commit. A recall for its own change could wait for that change.
-      let leaseHolder = requests[responses.count].leaseHolder
+      let leaseHolder = requests[responses.count].exclusiveLeaseHolder
       let group = requests[responses.count...].prefix { request in
         byteCount += request.estimatedByteCount
         return byteCount <= SectorLimits.commitByteCountMax / 2
           && request.confirmation?.unconfirmedTerm == unconfirmedTerm && !request.mayBeStale
-          && request.leaseHolder == leaseHolder
+          && request.exclusiveLeaseHolder == leaseHolder
       }
       // A request that exceeds the limit is performed alone.
       let taken = group.isEmpty ? requests[responses.count...responses.count] : group
@@ -414,7 +413,9 @@ package final class Filesystem: Sendable {
       case performed(FileID?)
     }
     var edit = Edit(self, caller: .anonymous)
-    edit.leaseHolder = requests.first?.leaseHolder
+    if let holder = requests.first?.leaseHolder, requests.allSatisfy({ $0.leaseHolder == holder }) {
+      edit.leaseHolder = holder
+    }
     do throws(FilesystemError) { try await edit.openDirectory(directory) } catch {
       return error.isConflict ? nil : .done(requests.map { _ in .failure(error) })
     }

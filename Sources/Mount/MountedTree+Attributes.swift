@@ -129,7 +129,8 @@ extension MountedTree {
   /// - Parameter asked: the moment before the description was requested.
   func reply(_ info: FileInfo, _ node: FUSENode, asked: ContinuousClock.Instant) async throws -> FUSEReply {
     let target = info.type == .symbolicLink ? try await self.linkTarget(info, try self.path(of: node)) : nil
-    let leased = self.hasUnflushedWrites(node) ? nil : self.kernelLeases?.lendAttributes(info, of: node)
+    let leased =
+      self.hasUnflushedWrites(node) ? nil : self.kernelLeases?.lendAttributes(info, of: node, isOpen: self.isOpen(node))
     return .attributes(
       self.attributesForReply(info, linkTarget: target),
       validFor: max(

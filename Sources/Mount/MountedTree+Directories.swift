@@ -123,6 +123,8 @@ extension MountedTree {
         guard isAdded else { return .directory(listing) }
       }
       guard let cursor = names.nextPageCursor else { return .directory(listing) }
+      // Entries that the kernel may cache must reach it now, before a recall can overtake them.
+      if self.kernelLeases != nil, !listing.nodes.isEmpty { return .directory(listing) }
       try self.add(try await self.listPage(of: node, after: cursor), after: cursor, handle)
       self.recordCompleteListing(try self.names(handle), node)
     }

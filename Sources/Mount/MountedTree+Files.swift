@@ -81,7 +81,9 @@ extension MountedTree {
   /// needs no new permission check, because this version was readable when the kernel got it. A partly cached file does
   /// not qualify, because its rest may be gone by now.
   private func openCached(_ node: FUSENode) -> FUSEOpenReply? {
-    let leased = self.state.withLock { $0.nodes.file(node) }.flatMap { self.tree.leases?.cachedInfo(of: $0) }
+    var leased = self.state.withLock { $0.nodes.file(node) }.flatMap { self.tree.leases?.cachedInfo(of: $0) }
+    // The key of a directory above may have opened the file, and that can be revoked without a new version.
+    if let info = leased, !self.options.ownership.permitsProfile(.read, of: info) { leased = nil }
     let info = self.state.withLock { state -> FileInfo? in
       guard let file = state.nodes.file(node), let known = leased ?? state.metadataCache.info(of: file, at: .now)?.info,
         state.nodes.hasAllPages(of: node, version: known.version, byteCount: known.size)

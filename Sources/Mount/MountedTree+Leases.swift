@@ -38,13 +38,13 @@ extension MountedTree {
     entry.nameValidFor = kernelLeases.lendName(place, in: directory, of: info)
     // The kernel must ask separately for the attributes of an open file: see `notifyKernelOfChanges(in:of:)`.
     guard self.state.withLock({ $0.files.latestInfo(entry.node) }) == nil else { return }
-    entry.attributesValidFor = max(entry.attributesValidFor, kernelLeases.lendAttributes(info, of: entry.node))
+    entry.attributesValidFor = max(
+      entry.attributesValidFor, kernelLeases.lendAttributes(info, of: entry.node, isOpen: false))
   }
 
   /// Call this before a name moves to another place.
-  func prepareMove(from place: EntryName, to newPlace: EntryName) async throws {
-    guard let kernelLeases, let file = self.file(at: place) else { return }
-    try await kernelLeases.prepareMove(of: file, from: place, to: newPlace, try self.path(of: newPlace))
+  func noteMove(from place: EntryName, to newPlace: EntryName) {
+    if let file = self.file(at: place) { self.kernelLeases?.noteMove(of: file, from: place, to: newPlace) }
   }
 
   /// Opens the files in the domain that programs have opened from memory, because they may be removed, or closed to
@@ -74,21 +74,30 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
   }
 
   func leasesLost() {
-    if !InjectedMountFault.keepLeasesOfLostStream.isEnabled { self.leases.withCache { cache, _ in cache.loseLeases() } }
+    if InjectedMountFault.keepLeasesOfLostStream.isEnabled { return }
+    self.noteRoot()
+    self.leases.withCache { cache, _ in cache.loseLeases() }
   }
 
-  func directoriesToReturn() -> [FileID] { self.leases.withCache { $0.takeUnusedDirectories(at: $1) } }
+  func directoriesToReturn() -> [FileID] {
+    // After the machine has slept, the kernel still uses the data of expired leases.
+    if self.leases.withCache({ cache, now in cache.expiry.map { $0 < now } ?? false }) {
+      Task { await self.finish(.everything) }
+    }
+    return self.leases.withCache { $0.takeUnusedDirectories(at: $1) }
+  }
 
   var isIdle: Bool { self.leases.withCache { $0.isIdle(at: $1) } }
 
   func forget(_ recall: LeaseRecall) {
-    let root = self.leases.withCache { cache, now in
-      cache.forget(recall, at: now)
-      return cache.root
-    }
-    if let root { self.lastRoot.withLock { $0 = root } }
+    self.noteRoot()
+    self.leases.withCache { $0.forget(recall, at: $1) }
     // Another directory may get the mounted path, and the names in it would not be recalled.
     if self.movesRoot(recall) { self.leases.holder.restart() }
+  }
+
+  private func noteRoot() {
+    if let root = self.leases.withCache({ cache, _ in cache.root }) { self.lastRoot.withLock { $0 = root } }
   }
 
   private func movesRoot(_ recall: LeaseRecall) -> Bool {

@@ -132,7 +132,7 @@ extension MountedTree {
     try await self.storeBeforeReplacing(place, newPlace)
     await self.registerOpeningsInDomain(newPlace)
     let (node, file) = (self.state.withLock { $0.nodes.node(at: place) }, self.file(at: place))
-    try await self.prepareMove(from: place, to: newPlace)
+    self.noteMove(from: place, to: newPlace)
     try await self.inheritingFormerAccess(node, at: newPlace) {
       let asked = ContinuousClock.now
       try await self.pendingRenames.trackRename {
@@ -168,8 +168,8 @@ extension MountedTree {
   }
 
   private func exchange(_ place: EntryName, with other: EntryName) async throws -> FUSEReply {
-    try await self.prepareMove(from: place, to: other)
-    try await self.prepareMove(from: other, to: place)
+    self.noteMove(from: place, to: other)
+    self.noteMove(from: other, to: place)
     do {
       try await self.tree.exchange(try self.path(of: place), with: try self.path(of: other))
     } catch let error as BlocktreeError where error.reason == .alreadyExists {

@@ -10,16 +10,14 @@ internal import Trust
 extension LeaseHolder {
   /// Describes a file without following a symbolic link, and asks for a lease of the directory that contains it.
   ///
-  /// - Parameters:
-  ///   - leasesFileItself: whether to ask for a lease of the file, which must be a directory.
-  ///   - waits: whether to wait until the lease is usable.
+  /// - Parameter leasesFileItself: whether to ask for a lease of the file, which must be a directory.
   /// - Returns: no description if the leased directory has no such name.
   package func stat(
-    _ file: PathAndFileID, leasesFileItself: Bool = false, waits: Bool = false
+    _ file: PathAndFileID, leasesFileItself: Bool = false
   ) async throws -> (info: FileInfo?, grant: LeaseGrant?) {
     var request = Blocktree_V1_StatRequest.with {
       $0.path = file.description
-      $0.lease = self.leaseRequest(waits: waits)
+      $0.lease = self.leaseRequest(waits: false)
       $0.lease.ofDirectoryItself = leasesFileItself
     }
     request.setFileReference(file)

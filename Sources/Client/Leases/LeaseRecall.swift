@@ -2,12 +2,12 @@
 
 internal import BlocktreeSchema
 
-/// Cached data that is about to change. The leases of the directories continue.
+/// Cached data that is about to change.
 package enum LeaseRecall: Hashable, Sendable {
   case description(FileID, in: [FileID])
   case names(FileID, in: [FileID])
   case absentNames(in: [FileID])
-  /// The permission to look into the directories.
+  /// The permission to look into the directories. Their leases end, unless they are granted again.
   case access(to: [FileID])
   /// The paths of the directories, and the permission to look into them.
   case paths(of: [FileID])

@@ -23,7 +23,7 @@ package struct FUSEDirectoryListing: Hashable, Sendable {
   /// The entries in the kernel's form: each is a `struct fuse_dirent`, after its `struct fuse_entry_out` if requested.
   package private(set) var bytes: [UInt8] = []
   /// The nodes whose entries are included, which count as lookups.
-  private(set) var nodes: [FUSENode] = []
+  package private(set) var nodes: [FUSENode] = []
 
   package init(_ form: Options) { self.options = form }
 

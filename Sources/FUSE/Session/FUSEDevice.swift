@@ -44,12 +44,17 @@ package final class FUSEDevice: Sendable {
     (try? await NIOThreadPool.singleton.runIfActive { self.notify(notification) }) ?? EIO
   }
 
-  /// Sends notifications in order from another thread, and returns when all are done.
-  package func notifyOnThreadPool(_ notifications: [FUSENotification]) async {
-    try? await NIOThreadPool.singleton.runIfActive {
-      for notification in notifications { _ = self.notify(notification) }
-    }
+  /// Sends notifications about names in order, and returns when all are done. They can wait for a request, so they have
+  /// threads that no request needs.
+  package func notifyOfNames(_ notifications: [FUSENotification]) async {
+    try? await Self.nameThreads.runIfActive { for notification in notifications { _ = self.notify(notification) } }
   }
+
+  private static let nameThreads: NIOThreadPool = {
+    let pool = NIOThreadPool(numberOfThreads: 4)
+    pool.start()
+    return pool
+  }()
 
   /// Returns 0 or an `errno`; ENOENT if the kernel no longer waits for the answer.
   func send(_ reply: KernelReply) -> Int32 {

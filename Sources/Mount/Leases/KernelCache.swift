@@ -19,6 +19,6 @@ extension FUSEDevice: KernelCache {
   package func expireAttributes(of node: FUSENode) -> Bool { self.notify(.attributes(node)) != ENOENT }
 
   package func expireNames(_ names: [[UInt8]], in directory: FUSENode, removes: Bool) async {
-    await self.notifyOnThreadPool(names.map { removes ? .name($0, in: directory) : .expiredName($0, in: directory) })
+    await self.notifyOfNames(names.map { removes ? .name($0, in: directory) : .expiredName($0, in: directory) })
   }
 }

@@ -6,13 +6,16 @@ internal import Trust
 
 /// The names and attributes that the kernel may use without asking, and the requests that lock their directories.
 struct KernelCacheLedger: Sendable {
-  typealias Instant = ContinuousClock.Instant
+  /// The kernel's cache does not count the time in which the machine sleeps.
+  typealias Instant = SuspendingClock.Instant
   typealias EntryName = NodeTable.EntryName
 
   struct Attributes: Sendable {
     let node: FUSENode
     /// The directory whose lease covers them.
     let directory: FileID
+    /// Whether a program had the file open, so that a read may be waiting for these attributes.
+    let isOpen: Bool
     let givenAt: Instant
     let expiry: Instant
   }
@@ -38,8 +41,6 @@ struct KernelCacheLedger: Sendable {
   private var requests: [UInt64: LockingRequest] = [:]
   private var renameCount = 0
   private(set) var lastNameNumber: UInt64 = 0
-  /// Names up to this number are being taken back, wherever they move.
-  var lastRecalledNameNumber: UInt64 = 0
 
   // MARK: Attributes
 

@@ -9,12 +9,13 @@ internal import Trust
 ///
 /// The kernel never caches anything beyond the end of the leases, so it also stays right if this program is stopped.
 final class KernelLeases: Sendable {
-  typealias Instant = ContinuousClock.Instant
   typealias EntryName = NodeTable.EntryName
 
   /// How long a program may need to get an answer of this mount into the kernel's cache. A notification before that can
   /// have no effect.
   private static let deliveryTime = Duration.milliseconds(20)
+  /// The kernel counts a validity from when it gets the answer, and rounds it up.
+  private static let expiryMargin = Duration.milliseconds(100)
   private static let pollInterval = Duration.milliseconds(1)
 
   private let leases: MountLeases
@@ -26,16 +27,18 @@ final class KernelLeases: Sendable {
   // MARK: Giving
 
   /// How long the kernel may cache the attributes of a file. They must be sent to it.
-  func lendAttributes(_ info: FileInfo, of node: FUSENode) -> Duration {
+  func lendAttributes(_ info: FileInfo, of node: FUSENode, isOpen: Bool) -> Duration {
     // Note them under the lock of the cache, so that no recall comes in between.
     self.leases.withCache { cache, now in
       guard let known = cache.description(of: info.id, at: now), known.info == info, let expiry = cache.expiry else {
         return .zero
       }
-      self.ledger.withLock {
-        $0.add(.init(node: node, directory: known.directory, givenAt: now, expiry: expiry), of: info.id)
-      }
-      return max(expiry - now, .zero)
+      let (validity, givenAt) = (expiry - now, SuspendingClock.now)
+      let attributes = KernelCacheLedger.Attributes(
+        node: node, directory: known.directory, isOpen: isOpen, givenAt: givenAt,
+        expiry: givenAt + validity + Self.expiryMargin)
+      self.ledger.withLock { $0.add(attributes, of: info.id) }
+      return validity
     }
   }
 
@@ -45,17 +48,14 @@ final class KernelLeases: Sendable {
     guard self.kernel.canExpireNames, info.type != .symbolicLink else { return .zero }
     return self.leases.withCache { cache, now in
       guard case .file(let target)? = cache.answer(place.name, in: directory, at: now), target.id == info.id,
-        let expiry = cache.expiry
+        let expiry = cache.expiry, let id = cache.id(of: directory),
+        cache.directories[id]?.mayLendName(of: info.type, at: now) == true
       else { return .zero }
-      // If two mounts remove names in one directory, each holds the lock that the recall of the other needs.
-      if info.type != .directory,
-        let last = cache.id(of: directory).flatMap({ cache.directories[$0]?.lastRecallOfNames }),
-        now - last < LeaseCache.contentionTime
-      {
-        return .zero
+      let (validity, givenAt) = (expiry - now, SuspendingClock.now)
+      let isAdded = self.ledger.withLock {
+        $0.addName(of: info, at: place, until: givenAt + validity + Self.expiryMargin, now: givenAt)
       }
-      let isAdded = self.ledger.withLock { $0.addName(of: info, at: place, until: expiry, now: now) }
-      return isAdded ? max(expiry - now, .zero) : .zero
+      return isAdded ? validity : .zero
     }
   }
 
@@ -66,19 +66,13 @@ final class KernelLeases: Sendable {
     return await body()
   }
 
-  /// Call this before a rename. The kernel moves a cached name to its new place, so a lease must cover that, too.
-  func prepareMove(of file: FileID, from place: EntryName, to newPlace: EntryName, _ newPath: PathAndFileID)
-    async throws
-  {
-    let (name, isRecalled) = self.ledger.withLock { ledger in
-      let name = ledger.names(of: file, upTo: .max, at: .now).first { $0.place == place }
-      if let name { ledger.copy(name, to: newPlace) }
-      return (name, name?.number ?? 0 <= ledger.lastRecalledNameNumber)
+  /// Call this before a rename, because the kernel moves a cached name to its new place.
+  func noteMove(of file: FileID, from place: EntryName, to newPlace: EntryName) {
+    self.ledger.withLock { ledger in
+      for name in ledger.names(of: file, upTo: .max, at: .now) where name.place == place {
+        ledger.copy(name, to: newPlace)
+      }
     }
-    guard let name, !isRecalled, place.directory != newPlace.directory,
-      await !self.leases.requireLease(ofDirectoryAt: newPath)
-    else { return }
-    try await Task.sleep(until: name.expiry + Self.deliveryTime)
   }
 
   func removeExpired() { self.ledger.withLock { $0.removeExpired(at: .now) } }
@@ -95,6 +89,10 @@ final class KernelLeases: Sendable {
   }
 
   private func expire(_ lent: [FileID: KernelCacheLedger.Attributes]) async {
+    // A notification makes the kernel ignore an unprocessed answer. A read would then use older attributes.
+    if let last = lent.values.lazy.filter(\.isOpen).map(\.givenAt).max() {
+      await Self.waitForDelivery(ofAnswerAt: last)
+    }
     var remaining = lent
     while true {
       // The kernel does not know a node until the program that has looked it up runs again.
@@ -108,14 +106,15 @@ final class KernelLeases: Sendable {
     }
   }
 
+  private static func waitForDelivery(ofAnswerAt time: SuspendingClock.Instant) async {
+    if .now < time + self.deliveryTime { try? await Task.sleep(until: time + self.deliveryTime, clock: .suspending) }
+  }
+
   /// Returns when the kernel no longer uses the names that it has been given so far.
   ///
   /// - Parameter file: the file that is losing a name; nil for the names of all files.
   func expireNames(of file: FileID?) async {
-    let last = self.ledger.withLock { ledger in
-      if file == nil { ledger.lastRecalledNameNumber = ledger.lastNameNumber }
-      return ledger.lastNameNumber
-    }
+    let last = self.ledger.withLock { $0.lastNameNumber }
     // A rename can move a name meanwhile, which needs another round.
     while case let names = self.ledger.withLock({ $0.names(of: file, upTo: last, at: .now) }), !names.isEmpty {
       await withDiscardingTaskGroup { group in
@@ -133,7 +132,7 @@ final class KernelLeases: Sendable {
   ///   processing can renew an expired name, but not a removed one.
   private func expire(_ names: [KernelCacheLedger.Name], in directory: FUSENode, removes: Bool) async {
     guard let expiry = names.map(\.expiry).max(), let lastGiven = names.map(\.givenAt).max() else { return }
-    if !removes, .now < lastGiven + Self.deliveryTime { try? await Task.sleep(until: lastGiven + Self.deliveryTime) }
+    if !removes { await Self.waitForDelivery(ofAnswerAt: lastGiven) }
     // The notification waits for the lock of the directory, and not even a kill ends that wait. So let the present
     // requests finish first.
     var requests = self.ledger.withLock { $0.requests(locking: directory) }
@@ -149,7 +148,7 @@ final class KernelLeases: Sendable {
       end.finish()
     }
     let timer = Task {
-      try? await Task.sleep(until: expiry)
+      try? await Task.sleep(until: expiry, clock: .suspending)
       end.finish()
     }
     for await _ in ends {}

@@ -146,11 +146,14 @@ extension LeaseCache {
   // MARK: Own changes
 
   /// Forgets a name, and ignores answers about it until the change has ended.
-  mutating func beginChange(of name: PathComponent, in reference: DirectoryReference) -> OwnChange {
+  mutating func beginChange(of name: PathComponent, in reference: DirectoryReference, at now: Instant) -> OwnChange {
     var wasAbsent = false
     if let id = self.id(of: reference), !InjectedMountFault.keepNamesOfOwnChanges.isEnabled {
       wasAbsent = self.directories[id]?.answer(name) == .absent
-      self.update(id) { $0.set(name, to: nil) }
+      self.update(id) {
+        $0.set(name, to: nil)
+        $0.lastOwnChange = now
+      }
     }
     self.fences.beginChange(of: name, in: reference)
     return OwnChange(name: name, directory: reference, ticket: self.fences.takeTicket(), wasAbsent: wasAbsent)

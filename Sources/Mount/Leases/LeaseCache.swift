@@ -21,8 +21,6 @@ struct LeaseCache: Sendable {
   static let uselessLease = (recallCount: 16, idleTime: Duration.seconds(6))
   /// The stream ends after this time without use, once all leases are returned.
   static let streamIdleTime = Duration.seconds(10)
-  /// How long a directory counts as contended after another client has removed or renamed a file there.
-  static let contentionTime = Duration.seconds(10)
   private static let fencePeriod = Duration.seconds(10)
   /// The most directories to return with one renewal.
   private static let returnedCountMax = 4_096
@@ -147,7 +145,10 @@ struct LeaseCache: Sendable {
         self.update(id) { $0.forgetAbsentNames() }
       }
     case .access(let directories), .paths(let directories):
-      for id in directories { self.forgetContents(of: id) }
+      for id in directories {
+        self.forgetContents(of: id)
+        self.update(id) { $0.usableSince = nil }
+      }
     case .allDescriptions, .everything:
       self.fences.setForEverything()
       self.forgetAllContents()

@@ -42,6 +42,8 @@ struct LeasedDirectory: Sendable {
   var recallCount = 0
   /// When another client has last removed or renamed a file here.
   var lastRecallOfNames: ContinuousClock.Instant?
+  /// When this mount has last begun to change a name here.
+  var lastOwnChange: ContinuousClock.Instant?
   var prefetch = ListingPrefetch()
 
   init(at now: ContinuousClock.Instant) { self.lastUse = now }
@@ -50,6 +52,18 @@ struct LeasedDirectory: Sendable {
   var count: Int { self.files.count + self.absentNames.count + self.unknownNames.count + self.describedFiles.count }
 
   var knowsAllNames: Bool { self.isComplete && self.unknownNames.isEmpty }
+
+  /// Whether the kernel should cache a name here.
+  ///
+  /// A program that changes the directory holds its lock in the kernel, and waits for earlier changes of other clients.
+  /// Their recalls need that lock, so they wait until the name has expired.
+  func mayLendName(of type: FileType, at now: ContinuousClock.Instant) -> Bool {
+    if let last = self.lastOwnChange, now - last < Self.pauseAfterOwnChange { return false }
+    return type == .directory || self.lastRecallOfNames.map { now - $0 >= Self.pauseAfterRecall } ?? true
+  }
+
+  private static let pauseAfterOwnChange = Duration.seconds(1)
+  private static let pauseAfterRecall = Duration.seconds(10)
 
   /// Nil if the domain must be asked.
   func answer(_ name: PathComponent) -> Answer? {

@@ -125,22 +125,6 @@ package final class MountLeases: Sendable {
     return (page, grant?.isUsable ?? false)
   }
 
-  /// Makes sure that the leader must recall names in the directory of a place. Returns false if that is impossible.
-  func requireLease(ofDirectoryAt path: PathAndFileID) async -> Bool {
-    guard let place = self.place(of: path) else { return false }
-    func isLeased(_ cache: inout LeaseCache, _ now: Instant) -> Bool {
-      guard let id = cache.id(of: place.directory) else { return false }
-      cache.noteUse(of: id, at: now)
-      return cache.directories[id]?.usableSince != nil
-    }
-    if self.withCache(isLeased) { return true }
-    guard let ticket = self.takeTicket(), let (info, grant) = try? await self.holder.stat(path, waits: true), let grant
-    else { return false }
-    let granted = LeaseCache.Granted(grant: grant, directory: place.directory, ticket: ticket)
-    self.withCache { $0.record(info, named: place.name, granted, at: $1) }
-    return self.withCache(isLeased)
-  }
-
   // MARK: Listing ahead
 
   /// Lists a whole directory in the background if programs look up its names one by one; see ``ListingPrefetch``.
@@ -192,7 +176,9 @@ package final class MountLeases: Sendable {
   ) async throws -> Value {
     let places = paths.compactMap(self.place)
     guard places.count == paths.count else { return try await change() }
-    let changes = self.withCache { cache, _ in places.map { cache.beginChange(of: $0.name, in: $0.directory) } }
+    let changes = self.withCache { cache, now in
+      places.map { cache.beginChange(of: $0.name, in: $0.directory, at: now) }
+    }
     var outcome = LeaseCache.OwnChangeResult.unknown
     defer { self.withCache { [outcome] cache, _ in for change in changes { cache.end(change, as: outcome) } } }
     do {

@@ -38,6 +38,10 @@ struct CachedDataChange: Hashable, Sendable {
   var directories: [InodeNumber] = []
   /// The holder that has requested the change, and needs no recall.
   var origin: LeaseHolderID?
+  /// For `path`: the holder that has requested the change. It gets a recall, but need not drop names for it.
+  var mover: LeaseHolderID?
+  /// For `names`: the directories in which the inode gets its first name.
+  var newDirectories: [InodeNumber] = []
 
   /// - Parameters:
   ///   - old: nil for a new inode.
@@ -49,12 +53,19 @@ struct CachedDataChange: Hashable, Sendable {
       return new.map { [Self(subject: Subject(.description, of: $0.fileID.inode))] } ?? []
     }
     let (inode, type) = (old.fileID.inode, old.attributes.part.type)
-    let parents = old.links.part.parents.compactMap { $0.generation == old.fileID.generation ? $0.inode : nil }
+    func localParents(_ record: InodeRecord?) -> [InodeNumber] {
+      record?.links.part.parents.compactMap { $0.generation == old.fileID.generation ? $0.inode : nil } ?? []
+    }
+    let parents = localParents(old)
     let changesLinks = new?.links.part.version != old.links.part.version
     var changes = [
       Self(subject: Subject(.description, of: inode), directories: type == .directory ? parents + [inode] : parents)
     ]
-    if changesLinks { changes.append(Self(subject: Subject(.names, of: inode), directories: parents, origin: holder)) }
+    if changesLinks {
+      let added = holder == nil ? [] : localParents(new).filter { !parents.contains($0) }
+      changes.append(
+        Self(subject: Subject(.names, of: inode), directories: parents, origin: holder, newDirectories: added))
+    }
     if type == .credential { changes.append(Self(subject: Subject(.access, of: inode))) }
     guard type == .directory else { return changes }
     if new?.content.part.version != old.content.part.version {
@@ -62,7 +73,7 @@ struct CachedDataChange: Hashable, Sendable {
     }
     let (former, present) = (old.attributes.part, new?.attributes.part)
     if changesLinks {
-      changes.append(Self(subject: Subject(.path, of: inode)))
+      changes.append(Self(subject: Subject(.path, of: inode), mover: holder))
     } else if former.rules != present?.rules || former.readcaps != present?.readcaps
       || former.isCutOff != present?.isCutOff || former.servedByGeneration != present?.servedByGeneration
     {

@@ -123,7 +123,7 @@ package final class LeaseKeeper: Sendable {
   }
 
   package func confirm(_ recalls: [UInt64], over stream: LeaseStream) {
-    self.update { $0.confirm(recalls, by: stream.holder, over: stream.number) }
+    self.update { $0.confirm(recalls, by: stream.holder, over: stream.number, at: self.now()) }
   }
 
   package func takeBack(_ directories: [FileID], over stream: LeaseStream) {

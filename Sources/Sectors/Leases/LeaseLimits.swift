@@ -9,7 +9,9 @@ package enum LeaseLimits {
   package static let quietTime = Duration.milliseconds(200)
   /// The longest time between the beginning of a read and the grant of a lease for its result.
   static let readDurationMax = Duration.seconds(2)
-  /// How long a principal gets no lease of a directory after it has let a change there wait for a whole lease.
+  /// A holder that takes longer to confirm a recall loses the leases that the recall concerns.
+  static let confirmationTimeMax = Duration.seconds(2)
+  /// How long its principal then gets no lease of these directories.
   static let penalty = Duration.seconds(30)
 
   package static let holdersMax = 4_096

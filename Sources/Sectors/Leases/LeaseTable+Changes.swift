@@ -24,8 +24,12 @@ extension LeaseTable {
     var awaited: Set<UInt64> = []
     for change in changes {
       for (id, directories) in self.holders(affectedBy: change) where self.mayHaveCached(change, id, at: now) {
-        self.recall(.data(change.subject.data, of: change.subject.inode), of: change.subject, in: directories, from: id)
+        self.recall(
+          .data(change.subject.data, of: change.subject.inode), of: change.subject, in: directories, from: id, at: now)
+        // The holder may be losing its permission, and must not learn of further changes then.
+        if [.access, .path].contains(change.subject.data) { self.stopRenewing(directories, of: id) }
       }
+      self.noteMove(change)
       self.recentChanges.begin(change)
       // Include the recalls of earlier changes of the same data, which this change may not have repeated.
       for number in self.recallsBySubject[change.subject] ?? [] where self.recalls[number]?.holder != change.origin {
@@ -48,9 +52,21 @@ extension LeaseTable {
     for change in changes { self.recentChanges.end(change, at: now) }
   }
 
+  /// The kernel moves a cached name along when its mount renames the file, even to a directory without a lease.
+  private mutating func noteMove(_ change: CachedDataChange) {
+    guard !change.newDirectories.isEmpty, let id = change.origin, let expiry = self.holders[id]?.expiry,
+      self.holders[id]?.hasFact == true
+    else { return }
+    self.movedInodes[change.subject.inode, default: [:]][id] = expiry
+    for directory in change.newDirectories { self.addToSummary(directory, path: [], of: id) }
+  }
+
   /// The holders of leases that can cover the changed data, each with the directories of these leases.
   private func holders(affectedBy change: CachedDataChange) -> [LeaseHolderID: [InodeNumber]] {
     var affected: [LeaseHolderID: [InodeNumber]] = [:]
+    if change.subject.data == .names, let movers = self.movedInodes[change.subject.inode] {
+      affected = movers.mapValues { _ in [] }
+    }
     switch change.subject.data {
     case .description, .names, .absentNames:
       for directory in change.directories {
@@ -76,6 +92,7 @@ extension LeaseTable {
 
   private func recallOfUnknownData(affectedBy change: CachedDataChange, _ id: LeaseHolderID) -> UInt64? {
     guard let holder = self.holders[id], holder.proposed.mayBeAffected(by: change) else { return nil }
-    return change.subject.data.concernsNames ? holder.recallOfAllNames : holder.recallOfAllDescriptions
+    return change.subject.data.concernsNames && id != change.mover
+      ? holder.recallOfAllNames : holder.recallOfAllDescriptions
   }
 }

@@ -54,6 +54,11 @@ extension LeaseTable {
       self.leaseCount += 1
       self.holdersByDirectory[directory, default: []].insert(id)
     }
+    self.holders[id]?.leaseEnds[directory] = nil
+    self.addToSummary(directory, path: path, of: id)
+  }
+
+  mutating func addToSummary(_ directory: InodeNumber, path: [InodeNumber], of id: LeaseHolderID) {
     guard !self.isStored(directory, path: path, for: id), let holder = self.holders[id] else { return }
     if holder.unfinishedWriteCount > 0, holder.proposed.contains(directory, path: path) { return }
     var summary = holder.proposed

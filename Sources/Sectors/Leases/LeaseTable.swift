@@ -28,6 +28,8 @@ struct LeaseTable: Sendable {
     var wasRenewed = false
     /// For each leased directory: itself, the directories above it, and the principal's credential.
     var paths: [InodeNumber: [InodeNumber]] = [:]
+    /// When leases end that the holder has stopped using. Until then, its kernel may have names from them.
+    var leaseEnds: [InodeNumber: Instant] = [:]
     /// The summary that was last written to the log, and the bits that are known to be durable.
     var proposed = LeaseSummary()
     var stored = LeaseSummary()
@@ -35,7 +37,7 @@ struct LeaseTable: Sendable {
     var unfinishedWriteCount = 0
     /// Whether leases were returned since the summary was last made anew.
     var hasReturnedLeases = false
-    /// The unconfirmed recalls of all data from an earlier stream or leader. Only the summary describes that data.
+    /// The unconfirmed recalls of all data from an earlier leader. Only the summary describes that data.
     var recallOfAllDescriptions: UInt64?
     var recallOfAllNames: UInt64?
     var unconfirmed: Set<UInt64> = []
@@ -48,6 +50,7 @@ struct LeaseTable: Sendable {
     let holder: LeaseHolderID
     /// Nil for a recall of all data.
     let subject: CachedDataChange.Subject?
+    let issued: Instant
     /// When the holder stops using the data, even if it never gets the recall. Later renewals do not move this time,
     /// because the holder gets their answers after the recall.
     let deadline: Instant
@@ -65,6 +68,8 @@ struct LeaseTable: Sendable {
   var leaseCount = 0
   var recalls: [UInt64: UnconfirmedRecall] = [:]
   var recallsBySubject: [CachedDataChange.Subject: Set<UInt64>] = [:]
+  /// Inodes that holders have moved to another directory, and until when their kernels may have cached the new names.
+  var movedInodes: [InodeNumber: [LeaseHolderID: Instant]] = [:]
   var recentChanges = RecentChanges()
   /// The number of unfinished commits that began without any holder, and are not in ``recentChanges``.
   var unrecordedChangeCount = 0
@@ -79,7 +84,7 @@ struct LeaseTable: Sendable {
     self.term = term
     for (id, summary) in summaries {
       self.holders[id] = Holder(expiry: now + LeaseLimits.duration, proposed: summary, stored: summary, hasFact: true)
-      self.recallEverything(from: id)
+      self.recallEverything(from: id, at: now)
     }
   }
 
@@ -93,8 +98,7 @@ struct LeaseTable: Sendable {
 
   // MARK: Streams
 
-  /// Gives a holder a new stream, and closes its former one. The holder must confirm that it has forgotten all data
-  /// before it gets new leases.
+  /// Gives a holder a new stream, and closes its former one. The leases of that stream are no longer renewed.
   mutating func attach(
     _ id: LeaseHolderID, of principal: TreePath, to stream: StreamNumber, at now: Instant
   ) throws(SectorError) {
@@ -108,7 +112,7 @@ struct LeaseTable: Sendable {
       self.holders[id] = Holder(expiry: now + LeaseLimits.duration)
     }
     self.closeStream(of: id)
-    if self.holders[id]?.paths.isEmpty == false { self.recallEverything(from: id) }
+    self.stopRenewing(self.holders[id].map { Array($0.paths.keys) } ?? [], of: id)
     self.holders[id]?.principal = principal
     self.holders[id]?.stream = stream
     for number in self.holders[id]?.unconfirmed.sorted() ?? [] {
@@ -131,9 +135,36 @@ struct LeaseTable: Sendable {
     return true
   }
 
-  mutating func confirm(_ numbers: [UInt64], by id: LeaseHolderID, over stream: StreamNumber) {
+  mutating func confirm(_ numbers: [UInt64], by id: LeaseHolderID, over stream: StreamNumber, at now: Instant) {
     guard self.holders[id]?.stream == stream else { return }
-    for number in numbers where self.recalls[number]?.holder == id { self.settle(number) }
+    for number in numbers {
+      guard let confirmed = self.recalls[number], confirmed.holder == id else { continue }
+      self.settle(number)
+      guard now - confirmed.issued > LeaseLimits.confirmationTimeMax else { continue }
+      self.penalize(confirmed, at: now)
+      let renewed = confirmed.recall.directories.filter { self.holders[id]?.leaseEnds[$0] == nil }
+      guard let first = renewed.first else { continue }
+      self.recall(.data(.access, of: first), of: .init(.access, of: first), in: renewed, from: id, at: now)
+      self.stopRenewing(renewed, of: id)
+    }
+  }
+
+  private mutating func penalize(_ late: UnconfirmedRecall, at now: Instant) {
+    guard let principal = self.holders[late.holder]?.principal, self.penalties.count < LeaseLimits.leasesMax else {
+      return
+    }
+    for directory in late.recall.directories {
+      self.penalties[Penalty(principal: principal, directory: directory)] = now + LeaseLimits.penalty
+    }
+  }
+
+  /// Lets leases end at the holder's present expiry, unless they are granted again.
+  mutating func stopRenewing(_ directories: [InodeNumber], of id: LeaseHolderID) {
+    guard let expiry = self.holders[id]?.expiry else { return }
+    for directory in directories
+    where self.holders[id]?.paths[directory] != nil && self.holders[id]?.leaseEnds[directory] == nil {
+      self.holders[id]?.leaseEnds[directory] = expiry
+    }
   }
 
   mutating func takeBack(_ directories: [InodeNumber], from id: LeaseHolderID, over stream: StreamNumber) {
@@ -163,6 +194,7 @@ struct LeaseTable: Sendable {
 
   private mutating func removeLease(of directory: InodeNumber, from id: LeaseHolderID) {
     guard self.holders[id]?.paths.removeValue(forKey: directory) != nil else { return }
+    self.holders[id]?.leaseEnds[directory] = nil
     self.holders[id]?.hasReturnedLeases = true
     self.leaseCount -= 1
     self.holdersByDirectory[directory]?.remove(id)
@@ -175,12 +207,13 @@ struct LeaseTable: Sendable {
   @discardableResult
   mutating func recall(
     _ kind: LeaseRecall.Kind, of subject: CachedDataChange.Subject? = nil, in directories: [InodeNumber] = [],
-    from id: LeaseHolderID
+    from id: LeaseHolderID, at now: Instant
   ) -> UInt64? {
     guard let expiry = self.holders[id]?.expiry else { return nil }
     self.lastRecallNumber += 1
     let recall = LeaseRecall(number: self.lastRecallNumber, kind: kind, directories: directories)
-    self.recalls[recall.number] = UnconfirmedRecall(recall: recall, holder: id, subject: subject, deadline: expiry)
+    self.recalls[recall.number] = UnconfirmedRecall(
+      recall: recall, holder: id, subject: subject, issued: now, deadline: expiry)
     self.holders[id]?.unconfirmed.insert(recall.number)
     if let subject { self.recallsBySubject[subject, default: []].insert(recall.number) }
     if let stream = self.holders[id]?.stream { self.effects.append(.send(recall, stream)) }
@@ -188,12 +221,13 @@ struct LeaseTable: Sendable {
   }
 
   /// Names have a recall of their own, because a mount may be unable to drop them until its present change has ended.
-  private mutating func recallEverything(from id: LeaseHolderID) {
-    let (descriptions, names) = (self.recall(.allDescriptions, from: id), self.recall(.allNames, from: id))
+  private mutating func recallEverything(from id: LeaseHolderID, at now: Instant) {
+    let (descriptions, names) = (
+      self.recall(.allDescriptions, from: id, at: now), self.recall(.allNames, from: id, at: now)
+    )
     self.holders[id]?.recallOfAllDescriptions = descriptions
     self.holders[id]?.recallOfAllNames = names
     self.holdersWithUnknownData.insert(id)
-    for directory in self.holders[id].map({ Array($0.paths.keys) }) ?? [] { self.removeLease(of: directory, from: id) }
     self.holders[id]?.hasReturnedLeases = true
   }
 
@@ -217,11 +251,7 @@ struct LeaseTable: Sendable {
   /// Ends recalls and holders whose time is over. Call this every second, and at the deadlines of awaited recalls.
   mutating func removeExpired(at now: Instant) {
     for (number, late) in self.recalls where late.deadline <= now {
-      if let principal = self.holders[late.holder]?.principal, self.penalties.count < LeaseLimits.leasesMax {
-        for directory in late.recall.directories {
-          self.penalties[Penalty(principal: principal, directory: directory)] = now + LeaseLimits.penalty
-        }
-      }
+      self.penalize(late, at: now)
       // The holder may have renewed its other leases, so they stay.
       self.closeStream(of: late.holder)
       self.settle(number)
@@ -233,8 +263,14 @@ struct LeaseTable: Sendable {
   mutating func compact(at now: Instant) {
     self.recentChanges.forgetChanges(before: now - LeaseLimits.readDurationMax - LeaseLimits.quietTime)
     self.penalties = self.penalties.filter { $0.value > now }
+    self.movedInodes = self.movedInodes.mapValues { $0.filter { $0.value > now } }.filter { !$0.value.isEmpty }
+    for (id, holder) in self.holders {
+      for (directory, end) in holder.leaseEnds where end <= now { self.removeLease(of: directory, from: id) }
+    }
+    let movers = Set(self.movedInodes.values.lazy.flatMap(\.keys))
     for (id, holder) in self.holders
-    where holder.hasReturnedLeases && holder.unfinishedWriteCount == 0 && !holder.hasUnknownData {
+    where holder.hasReturnedLeases && holder.unfinishedWriteCount == 0 && !holder.hasUnknownData && !movers.contains(id)
+    {
       var summary = LeaseSummary()
       for (directory, path) in holder.paths { summary.insert(directory, path: path) }
       self.holders[id]?.hasReturnedLeases = false
@@ -264,9 +300,9 @@ struct LeaseTable: Sendable {
 package struct LeaseRecall: Hashable, Sendable {
   package enum Kind: Hashable, Sendable {
     case data(CachedData, of: InodeNumber)
-    /// All data from an earlier stream, except for names and paths.
+    /// All data from an earlier leader, except for names and paths.
     case allDescriptions
-    /// All names and paths from an earlier stream.
+    /// All names and paths from an earlier leader.
     case allNames
   }
 
