@@ -20,8 +20,6 @@ struct FaultInjector: Sendable {
   /// The only member that changes its address. So people can always find the domain by the other addresses.
   private var movingMember: Int { (self.unreliableMember + 1) % SimulatedCluster.memberCount }
 
-  private static let normalDelay = Duration.microseconds(100)
-
   init(_ cluster: SimulatedCluster, _ supervisor: Supervisor, _ recovery: RecoveryCheck) {
     (self.cluster, self.supervisor, self.recovery) = (cluster, supervisor, recovery)
     self.transcript = recovery.transcript
@@ -78,7 +76,7 @@ struct FaultInjector: Sendable {
       let (route, delay) = (self.anyRoute(), self.random.duration(1...300))
       await self.inject("slow down \(route) by \(delay)", for: length) {
         for link in route.links { link.setDelay(delay) }
-        return { for link in route.links { link.setDelay(Self.normalDelay) } }
+        return { for link in route.links { link.setDelay(NetworkLink.normalDelay) } }
       }
     case .resets:
       for _ in 0..<self.random.number(1...10) {

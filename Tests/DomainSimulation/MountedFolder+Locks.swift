@@ -18,15 +18,13 @@ extension MountedFolder {
       FUSELock(kind: kind, range: 0...UInt64(Int64.max), owner: owner, pid: 1, isFlock: true)
     }
     try await self.withDirectory(file.directory) { directory in
-      try await self.withNode(file.name, in: directory) { node in
-        try await self.withOpenFile(node, flags, flock: owner) { handle in
-          _ = try await self.ask(.setlk(handle, lock(.exclusive), waits: true), node)
-          let value = await body()
-          _ = try await self.ask(.write(FUSEWrite(handle: handle, offset: 0, bytes: [1], flags: flags)), node)
-          confirm(value)
-          // Many programs only close the file.
-          if WorldRandom().chance(50) { _ = try await self.ask(.setlk(handle, lock(.none), waits: false), node) }
-        }
+      try await self.withOpenFile(file.name, in: directory, flags, flock: owner) { node, handle in
+        _ = try await self.ask(.setlk(handle, lock(.exclusive), waits: true), node)
+        let value = await body()
+        _ = try await self.ask(.write(FUSEWrite(handle: handle, offset: 0, bytes: [1], flags: flags)), node)
+        confirm(value)
+        // Many programs only close the file.
+        if WorldRandom().chance(50) { _ = try await self.ask(.setlk(handle, lock(.none), waits: false), node) }
       }
     }
   }

@@ -23,7 +23,7 @@ extension MountedFolder {
     case .create(let file, let value): try await self.save(value, file, replaces: false)
     case .write(let file, let value): try await self.save(value, file, replaces: true)
     case .remove(let file, toTrash: false):
-      try await self.withDirectory(file.directory) { _ = try await self.ask(.unlink(name: Array(file.name.utf8)), $0) }
+      try await self.withDirectory(file.directory) { try await self.unlink(Place(file.name, in: $0)) }
     case .rename(let file, let other, let replaces): try await self.rename(file, other, replaces ? [] : .noReplace)
     case .exchange(let file, let other): try await self.rename(file, other, .exchange)
     case .append, .link, .remove, .readAll: return nil
@@ -55,10 +55,7 @@ extension MountedFolder {
       try await self.create(
         name, in: directory, mode: SharedDirectory(rawValue: file.directory)?.fileMode ?? 0o600,
         pieces.shuffled(using: &random))
-      _ = try await self.ask(
-        .rename(
-          name: Array(name.utf8), directory: directory, newName: Array(file.name.utf8), replaces ? [] : .noReplace),
-        directory)
+      try await self.rename(Place(name, in: directory), to: Place(file.name, in: directory), replaces ? [] : .noReplace)
     }
   }
 
@@ -67,9 +64,7 @@ extension MountedFolder {
   ) async throws {
     try await self.withDirectory(file.directory) { directory in
       try await self.withDirectory(other.directory) { newDirectory in
-        _ = try await self.ask(
-          .rename(
-            name: Array(file.name.utf8), directory: newDirectory, newName: Array(other.name.utf8), options), directory)
+        try await self.rename(Place(file.name, in: directory), to: Place(other.name, in: newDirectory), options)
       }
     }
   }

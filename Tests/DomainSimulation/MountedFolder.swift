@@ -6,9 +6,12 @@ import Glibc
 import Mount
 import Trust
 
-/// A mounted folder without a kernel. Sends the requests that a kernel would send for programs.
+/// A mounted folder without a real kernel. Sends the requests that Linux would send for programs.
 struct MountedFolder: Sendable {
   let filesystem: any FUSEFilesystem
+  let kernel: SimulatedKernel
+  /// Whether the kernel keeps names after their use.
+  let cachesNames: Bool
   private let client: Client
   private let requestNumbers = Counter()
 
@@ -16,11 +19,14 @@ struct MountedFolder: Sendable {
   private static let attemptsMax = 100
   private static let user: UInt32 = 1000
   private static let readByteCount = 1 << 17
+  private static let cacheSize = MemoryCacheSize(mebibytes: 16)
 
-  /// Runs `body` with the root directory of the client's domain.
+  /// Runs `body` with the root directory of the client's domain, which is cached under leases.
   static func with<Value>(_ client: Client, _ body: (MountedFolder) async throws -> Value) async throws -> Value {
     let backgroundWork = BackgroundWork()
-    return try await self.with(ClientTree(client, backgroundWork), at: .root, client, backgroundWork, body)
+    let leases = MountLeases(client, root: .root, self.cacheSize, backgroundWork)
+    return try await self.with(
+      ClientTree(client, backgroundWork, leases: leases), at: .root, client, backgroundWork, body)
   }
 
   /// Runs `body` with a directory that is mounted as by `btrpc mount --keep`, and with the status of its copy.
@@ -43,17 +49,23 @@ struct MountedFolder: Sendable {
     let caller = client.profile.caller?.credential.identity ?? .anonymous
     let options = MountedTreeOptions(
       root: root, folder: Array("/domain".utf8),
-      ownership: Ownership(caller: caller, uid: Self.user, gid: Self.user), cacheSize: MemoryCacheSize(mebibytes: 16))
-    let filesystem = MountedTree(tree, options, backgroundWork, tellKernel: { _ in }, note: { _ in })
+      ownership: Ownership(caller: caller, uid: Self.user, gid: Self.user), cacheSize: self.cacheSize)
+    let kernel = SimulatedKernel()
+    let filesystem = MountedTree(
+      tree, options, backgroundWork, kernelCache: kernel, tellKernel: { _ in }, note: { _ in })
+    let folder = MountedFolder(filesystem, kernel, client, cachesNames: tree.leases != nil)
     return try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { await backgroundWork.run() }
       let maintenance = Task { await filesystem.flushAndRecoverPeriodically() }
+      let holding = Task { await client.onEventLoop { await filesystem.holdLeases() } }
       let result: Result<Value, any Error>
-      do { result = .success(try await body(MountedFolder(filesystem: filesystem, client: client))) } catch {
+      do { result = .success(try await body(folder)) } catch {
         result = .failure(error)
       }
       maintenance.cancel()
+      holding.cancel()
       await maintenance.value
+      await holding.value
       await filesystem.close()
       backgroundWork.endRunWhenIdle()
       try await group.waitForAll()
@@ -61,36 +73,28 @@ struct MountedFolder: Sendable {
     }
   }
 
-  private init(filesystem: any FUSEFilesystem, client: Client) {
-    (self.filesystem, self.client) = (filesystem, client)
+  private init(_ filesystem: any FUSEFilesystem, _ kernel: SimulatedKernel, _ client: Client, cachesNames: Bool) {
+    (self.filesystem, self.kernel, self.client, self.cachesNames) = (filesystem, kernel, client, cachesNames)
   }
 
   // MARK: Requests
 
-  func ask(_ operation: FUSEOperation, _ node: FUSENode) async throws(BlocktreeError) -> FUSEReply {
+  /// A thread id that no other system call has.
+  func newThread() -> UInt32 { UInt32(truncatingIfNeeded: self.requestNumbers.next()) }
+
+  /// - Parameter thread: 0 for an unknown thread.
+  func ask(_ operation: FUSEOperation, _ node: FUSENode, thread: UInt32 = 0) async throws(BlocktreeError) -> FUSEReply {
     let request = FUSERequest(
-      unique: self.requestNumbers.next(), node: node, uid: Self.user, gid: Self.user, callingThreadID: 0,
+      unique: self.requestNumbers.next(), node: node, uid: Self.user, gid: Self.user, callingThreadID: thread,
       operation: operation)
     let reply = await self.client.onEventLoop { await self.filesystem.reply(to: request) }
+    if case .write = operation { self.withTable { $0.expireAttributes(of: node) } }
     if case .failed(let number) = reply { throw BlocktreeError(errno: number) }
     return reply
   }
 
-  private static func unexpected(_ reply: FUSEReply) -> BlocktreeError {
+  static func unexpected(_ reply: FUSEReply) -> BlocktreeError {
     BlocktreeError(code: .internalError, message: "The mount gave an unexpected reply: \(reply)")
-  }
-
-  /// Looks a name up, and forgets it when `body` returns.
-  func withNode<Value>(
-    _ name: String, in directory: FUSENode, _ body: (FUSENode) async throws -> Value
-  ) async throws -> Value {
-    let entry: FUSEEntry
-    switch try await self.ask(.lookup(name: Array(name.utf8)), directory) {
-    case .entry(let found), .lastKnownEntry(let found): entry = found
-    case let reply: throw Self.unexpected(reply)
-    }
-    defer { self.filesystem.forget([FUSEForgottenNode(node: entry.node, lookupCount: 1)]) }
-    return try await body(entry.node)
   }
 
   /// - Parameter path: a directory below the root.
@@ -98,10 +102,25 @@ struct MountedFolder: Sendable {
     try await self.withNode(String(path.dropFirst()), in: .root, body)
   }
 
-  /// Opens a file, and closes it when `body` returns.
+  /// Opens the file with this name, and closes it when `body` returns.
   ///
   /// - Parameter flock: the owner of a `flock` lock that `body` requests, and that ends with the open file.
   func withOpenFile<Value>(
+    _ name: String, in directory: FUSENode, _ flags: Int32, flock: FUSELockOwner? = nil,
+    _ body: (FUSENode, FUSEHandle) async throws -> Value
+  ) async throws -> Value {
+    var wasOpened = false
+    return try await self.retryingStaleNodes(if: { !wasOpened }) {
+      try await self.withNode(name, in: directory) { node in
+        try await self.withOpenFile(node, flags, flock: flock) { handle in
+          wasOpened = true
+          return try await body(node, handle)
+        }
+      }
+    }
+  }
+
+  private func withOpenFile<Value>(
     _ node: FUSENode, _ flags: Int32, flock: FUSELockOwner? = nil, _ body: (FUSEHandle) async throws -> Value
   ) async throws -> Value {
     let reply = try await self.ask(.open(flags: flags, clearsSetID: false), node)
@@ -137,6 +156,7 @@ struct MountedFolder: Sendable {
           // Another person may have renamed or replaced the file since it was looked up.
           return try await self.withNode(name, in: directory) { $0 == node } ? bytes : nil
         } catch let error as BlocktreeError where error.code == .aborted || error.reason == .notFound {
+          self.withTable { $0.expire(Place(name, in: directory)) }
           return nil
         }
       }
@@ -161,16 +181,12 @@ struct MountedFolder: Sendable {
     _ name: String, in directory: FUSENode, mode: FileMode, _ pieces: [(offset: Int, bytes: ArraySlice<UInt8>)]
   ) async throws {
     let flags = O_WRONLY | O_CREAT | O_EXCL
-    let reply = try await self.ask(
-      .create(name: Array(name.utf8), mode: S_IFREG | UInt32(mode.rawValue), flags: flags, clearsSetID: false),
-      directory)
-    guard case .created(let entry, let opened) = reply else { throw Self.unexpected(reply) }
-    defer { self.filesystem.forget([FUSEForgottenNode(node: entry.node, lookupCount: 1)]) }
-    try await self.closing(opened.handle, of: entry.node, flags) {
+    let (node, handle) = try await self.createName(Place(name, in: directory), mode: mode, flags: flags)
+    defer { self.withTable { $0.release(node) } }
+    try await self.closing(handle, of: node, flags) {
       for piece in pieces {
-        let write = FUSEWrite(
-          handle: opened.handle, offset: UInt64(piece.offset), bytes: Array(piece.bytes), flags: O_WRONLY)
-        _ = try await self.ask(.write(write), entry.node)
+        let write = FUSEWrite(handle: handle, offset: UInt64(piece.offset), bytes: Array(piece.bytes), flags: O_WRONLY)
+        _ = try await self.ask(.write(write), node)
       }
     }
   }
@@ -178,10 +194,8 @@ struct MountedFolder: Sendable {
   /// Appends to an existing file. The bytes are stored when this returns.
   func append(_ bytes: [UInt8], to name: String, in directory: FUSENode) async throws {
     let flags = O_WRONLY | O_APPEND | O_SYNC
-    try await self.withNode(name, in: directory) { node in
-      try await self.withOpenFile(node, flags) { handle in
-        _ = try await self.ask(.write(FUSEWrite(handle: handle, offset: 0, bytes: bytes, flags: flags)), node)
-      }
+    try await self.withOpenFile(name, in: directory, flags) { node, handle in
+      _ = try await self.ask(.write(FUSEWrite(handle: handle, offset: 0, bytes: bytes, flags: flags)), node)
     }
   }
 

@@ -7,6 +7,8 @@ struct NetworkLink: Hashable, Sendable, CustomStringConvertible {
   let from: String
   let to: String
 
+  static let normalDelay = Duration.microseconds(100)
+
   var description: String { "\(self.from) → \(self.to)" }
 
   /// While it is cut, bytes wait. Connections break after their timeouts.

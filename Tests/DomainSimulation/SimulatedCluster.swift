@@ -104,13 +104,14 @@ final class SimulatedCluster: Sendable {
       at: spare.address, environment: self.environment)
   }
 
-  /// Starts `btrpc` for the owner, on the machine of all people.
+  /// Starts `btrpc` for the owner, by default on the machine of all people.
   ///
   /// - Parameter name: its output replaces that of the last program with this name.
-  func startClient(_ arguments: [String], name: String) throws -> SimulatedProcess {
+  func startClient(_ arguments: [String], name: String, at address: String = directorAddress) throws -> SimulatedProcess
+  {
     for suffix in ["out", "err"] { try write("", to: "\(name).\(suffix)") }
     return try SimulatedProcess(
-      [self.clientProgram] + arguments, name: name, at: Self.directorAddress,
+      [self.clientProgram] + arguments, name: name, at: address,
       environment: self.environment + ["BLOCKTREE_PROFILE=\(Self.profile)"])
   }
 

@@ -63,6 +63,12 @@ package struct SimulatedWorld: Sendable {
   private func run(seed: UInt64) async throws -> WorldResult {
     let began = WorldTime.now
     let supervisor = Supervisor(self.cluster, self.transcript)
+    // The first level grants leases only while all members answer.
+    if seed.isMultiple(of: 2) {
+      try await self.transcript.attempt("raise the format level", on: "cluster", by: self.people[0]) {
+        _ = try await self.people[0].client.cluster.raiseFormatLevel()
+      }
+    }
     // Such changes cost time, so few worlds have one. The seed alone selects it: the first six seeds have all kinds,
     // with any build.
     switch seed % 25 {
@@ -92,6 +98,7 @@ package struct SimulatedWorld: Sendable {
     _ supervisor: Supervisor, _ change: (any DomainChange)?, with others: [Person] = [], isolatesLeader: Bool = false
   ) async throws {
     let work = Workload(self.people + others, self.transcript, self.values)
+    let leases = try await LeaseWork(self.people, self.transcript)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
     let supervision = Task { try await supervisor.run() }
     let watching = Task { await work.watches.watch(interruptionPercent: 15) }
@@ -99,13 +106,18 @@ package struct SimulatedWorld: Sendable {
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }
     let injector = FaultInjector(self.cluster, supervisor, recovery)
     // Changes take a while, so people must not finish before.
-    if try await self.run(work, isSlow: change != nil, with: injector) {
+    if try await self.run(work, leases, isSlow: change != nil, with: injector) {
       await supervisor.waitUntilAllRun()
       try await changing.value
       await recovery.waitForHealth()
       await work.watches.check()
       watching.cancel()
       await watching.value
+      try await leases.check()
+      if self.plan.hasFaults {
+        try await leases.runTargetedFaults(with: injector)
+        await recovery.waitForHealth()
+      }
       try await recovery.withEachLeader { try await work.readAll() }
       try await work.checkTrash()
       try await change?.check(after: work)
@@ -120,13 +132,17 @@ package struct SimulatedWorld: Sendable {
   }
 
   /// - Returns: whether all operations have ended.
-  private func run(_ work: Workload, isSlow: Bool, with injector: FaultInjector) async throws -> Bool {
+  private func run(_ work: Workload, _ leases: LeaseWork, isSlow: Bool, with injector: FaultInjector) async throws
+    -> Bool
+  {
     let faults = Task {
       if self.plan.hasFaults { try await injector.run() }
     }
     let hasEnded = try await withThrowingTaskGroup(of: Bool.self) { group in
       group.addTask {
+        async let polling: Void = leases.run()
         try await work.run(operationCount: self.plan.operationCount, isSlow: isSlow)
+        try await polling
         return true
       }
       group.addTask {

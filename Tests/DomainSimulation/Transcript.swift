@@ -31,16 +31,19 @@ final class Transcript: Sendable {
     var events: [Event] = []
     var violations: [Violation] = []
     var hadFullDisk = false
+    var pollCount = 0
+    var cachedPollCount = 0
   }
 
-  /// How long after a fault its consequences can last: connections time out, and processes start again.
+  /// How long after a fault its consequences can last: connections time out, and processes start again. This
+  /// includes the five seconds for which a change can wait for the lease of a mount that the fault has cut off.
   private static let recoveryTime = Duration.seconds(10)
 
   private let state = Mutex(State())
 
-  func begin(_ text: String, by actor: String, on subject: String?) -> EventID {
+  func begin(_ text: String, by actor: String, on subject: String?, at time: WorldTime = .now) -> EventID {
     self.state.withLock { state in
-      state.events.append(Event(began: .now, actor: actor, subject: subject, text: text))
+      state.events.append(Event(began: time, actor: actor, subject: subject, text: text))
       return EventID(index: state.events.count - 1)
     }
   }
@@ -64,6 +67,16 @@ final class Transcript: Sendable {
       return state.events.contains { $0.subject == nil && ($0.ended ?? .now) + Self.recoveryTime >= began }
     }
   }
+
+  /// Counts a read of ``LeaseWork``. Such reads are not operations.
+  func notePoll(isCached: Bool) {
+    self.state.withLock { state in
+      state.pollCount += 1
+      if isCached { state.cachedPollCount += 1 }
+    }
+  }
+
+  var pollCounts: (all: Int, cached: Int) { self.state.withLock { ($0.pollCount, $0.cachedPollCount) } }
 
   func noteFullDisk() { self.state.withLock { $0.hadFullDisk = true } }
 

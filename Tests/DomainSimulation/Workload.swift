@@ -68,6 +68,7 @@ struct Workload: Sendable {
     try await WatchWork.prepare(owner)
     try await QuotaWork.prepare(owner)
     try await KeptFolderWork.prepare(owner)
+    try await LeaseWork.prepare(owner)
     let work = Workload(people, Transcript(), values)
     try await work.run(operationCount: Self.warmUpCount)
     try await work.removeAll()

@@ -7,6 +7,10 @@ package struct WorldResult: Sendable {
   package let seed: UInt64
   package let operationCount: Int
   package let faultCount: Int
+  /// The reads of programs that poll in mounts. They do not count as operations.
+  package let pollCount: Int
+  /// The polls that the kernel or the mount has answered from its cache.
+  package let cachedPollCount: Int
   package let duration: Duration
   /// Two runs of a seed have the same hash.
   package let hash: UInt64
@@ -22,6 +26,7 @@ package struct WorldResult: Sendable {
     self.seed = seed
     self.operationCount = transcript.operationCount
     self.faultCount = transcript.faultCount
+    (self.pollCount, self.cachedPollCount) = transcript.pollCounts
     self.duration = duration
     self.hash = simulated_hash()
     self.failures = transcript.violations.map { violation in

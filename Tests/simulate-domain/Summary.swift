@@ -8,6 +8,8 @@ struct Summary {
   private(set) var failedCount = 0
   private var operationCount = 0
   private var faultCount = 0
+  private var pollCount = 0
+  private var cachedPollCount = 0
   private var milliseconds = 0
   /// Combines the hashes of all worlds, in any order.
   private var hash: UInt64 = 0
@@ -21,13 +23,15 @@ struct Summary {
     while fgets(&line, Int32(line.count), file) != nil {
       let text = String(decoding: line.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
       let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
-      guard numbers.count == 6 else { continue }
+      guard numbers.count == 8 else { continue }
       self.worldCount += 1
       self.operationCount += Int(numbers[1])
       self.faultCount += Int(numbers[2])
       self.milliseconds += Int(numbers[3])
       self.failedCount += numbers[4] > 0 ? 1 : 0
       self.hash ^= numbers[5]
+      self.pollCount += Int(numbers[6])
+      self.cachedPollCount += Int(numbers[7])
     }
   }
 
@@ -41,6 +45,7 @@ struct Summary {
     let unfinished = isUnfinished ? ", \(Int(worldCount) - self.worldCount) did not end" : ""
     return "\(self.worldCount) worlds, \(self.failedCount) failed\(unfinished): \(self.operationCount) operations and "
       + "\(self.faultCount) faults in \(self.milliseconds / 1000) virtual seconds, "
+      + "\(self.cachedPollCount) of \(self.pollCount) polls from caches, "
       + "after \(duration.components.seconds) seconds; hash \(String(self.hash, radix: 16))"
   }
 }

@@ -15,10 +15,12 @@ struct WorldReport {
   func write() throws {
     let result = self.result
     let counts = [result.operationCount, result.faultCount, Int(result.duration / .milliseconds(1))]
-    let numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash]
+    let polls = [result.pollCount, result.cachedPollCount].map(UInt64.init)
+    let numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash] + polls
     try appendLine(numbers.map(String.init).joined(separator: " "), to: WorldFiles.counts)
     if self.options.isTraced {
-      print("\nSeed \(result.seed):\n" + result.events.joined(separator: "\n"))
+      print("\nSeed \(result.seed), with \(result.cachedPollCount) of \(result.pollCount) polls from caches:")
+      print(result.events.joined(separator: "\n"))
       fflush(nil)
     }
     guard !result.failures.isEmpty else { return }
