@@ -981,7 +981,8 @@ extension Blocktree_V1_FilesystemService {
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
         /// > 
-        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+        /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
@@ -1697,7 +1698,8 @@ extension Blocktree_V1_FilesystemService {
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
         /// > 
-        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+        /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
@@ -2413,7 +2415,8 @@ extension Blocktree_V1_FilesystemService {
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
         /// > 
-        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+        /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
@@ -4332,7 +4335,8 @@ extension Blocktree_V1_FilesystemService {
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
         /// > 
-        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+        /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
@@ -5438,7 +5442,8 @@ extension Blocktree_V1_FilesystemService {
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
         /// > 
-        /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+        /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+        /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
@@ -6503,7 +6508,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
     /// >   until the leases have expired.
     /// > 
-    /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+    /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+    /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
     /// > 
     /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
     /// > PERMISSION_DENIED for anonymous callers.
@@ -7602,7 +7608,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
     /// >   until the leases have expired.
     /// > 
-    /// > Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+    /// > Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+    /// > its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
     /// > 
     /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
     /// > PERMISSION_DENIED for anonymous callers.

@@ -431,16 +431,16 @@ public nonisolated enum Blocktree_V1_LeaseRecallKind: SwiftProtobuf.Enum, Swift.
   /// The absence of names in the directories.
   case absentNames // = 3
 
-  /// The permission to look into the directories. Answer nothing from them until they were read again.
+  /// The permission to look into the directories. Their leases are no longer renewed, until they are granted again.
   case access // = 4
 
-  /// The paths of the directories, and the permission to look into them.
+  /// The paths of the directories. Otherwise like LEASE_RECALL_KIND_ACCESS.
   case paths // = 5
 
-  /// All descriptions, absent names and permissions from an earlier stream.
+  /// All descriptions, absent names and permissions from an earlier leader.
   case allDescriptions // = 6
 
-  /// All names and paths from an earlier stream.
+  /// All names and paths from an earlier leader.
   case allNames // = 7
   case UNRECOGNIZED(Int)
 
@@ -3786,7 +3786,7 @@ public nonisolated struct Blocktree_V1_HoldLeasesResponse: Sendable {
   public init() {}
 }
 
-/// Tells a holder to forget data, because it is about to change. The leases of the directories continue.
+/// Tells a holder to forget data, because it is about to change.
 public nonisolated struct Blocktree_V1_LeaseRecall: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

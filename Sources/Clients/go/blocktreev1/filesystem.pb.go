@@ -433,13 +433,13 @@ const (
 	LeaseRecallKind_LEASE_RECALL_KIND_NAMES LeaseRecallKind = 2
 	// The absence of names in the directories.
 	LeaseRecallKind_LEASE_RECALL_KIND_ABSENT_NAMES LeaseRecallKind = 3
-	// The permission to look into the directories. Answer nothing from them until they were read again.
+	// The permission to look into the directories. Their leases are no longer renewed, until they are granted again.
 	LeaseRecallKind_LEASE_RECALL_KIND_ACCESS LeaseRecallKind = 4
-	// The paths of the directories, and the permission to look into them.
+	// The paths of the directories. Otherwise like LEASE_RECALL_KIND_ACCESS.
 	LeaseRecallKind_LEASE_RECALL_KIND_PATHS LeaseRecallKind = 5
-	// All descriptions, absent names and permissions from an earlier stream.
+	// All descriptions, absent names and permissions from an earlier leader.
 	LeaseRecallKind_LEASE_RECALL_KIND_ALL_DESCRIPTIONS LeaseRecallKind = 6
-	// All names and paths from an earlier stream.
+	// All names and paths from an earlier leader.
 	LeaseRecallKind_LEASE_RECALL_KIND_ALL_NAMES LeaseRecallKind = 7
 )
 
@@ -7123,7 +7123,7 @@ func (x *HoldLeasesResponse) GetLeaseMs() uint32 {
 	return 0
 }
 
-// Tells a holder to forget data, because it is about to change. The leases of the directories continue.
+// Tells a holder to forget data, because it is about to change.
 type LeaseRecall struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache

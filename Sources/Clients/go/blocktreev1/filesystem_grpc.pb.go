@@ -144,7 +144,8 @@ type FilesystemServiceClient interface {
 	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
 	//     until the leases have expired.
 	//
-	// Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+	// Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+	// its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
 	//
 	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
 	// PERMISSION_DENIED for anonymous callers.
@@ -733,7 +734,8 @@ type FilesystemServiceServer interface {
 	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
 	//     until the leases have expired.
 	//
-	// Only the leader accepts this call. It ends the stream if a recall is not confirmed before the lease expires.
+	// Only the leader accepts this call. If a recall is not confirmed within two seconds, the principal gets no lease of
+	// its directories for 30 seconds. If it is not confirmed before the lease expires, the leader also ends the stream.
 	//
 	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
 	// PERMISSION_DENIED for anonymous callers.
