@@ -100,6 +100,7 @@ package enum RPCTable {
       Files.ChangeExtendedAttribute.Output.self),
     RPCMethod(Files.StatFilesystem.descriptor, Files.StatFilesystem.Input.self, Files.StatFilesystem.Output.self),
     RPCMethod(Files.Watch.descriptor, Files.Watch.Input.self, Files.Watch.Output.self),
+    RPCMethod(Files.HoldLeases.descriptor, Files.HoldLeases.Input.self, Files.HoldLeases.Output.self),
     RPCMethod(Files.OpenSession.descriptor, Files.OpenSession.Input.self, Files.OpenSession.Output.self),
     RPCMethod(Files.Session.descriptor, Files.Session.Input.self, Files.Session.Output.self),
     RPCMethod(Files.OpenFile.descriptor, Files.OpenFile.Input.self, Files.OpenFile.Output.self),

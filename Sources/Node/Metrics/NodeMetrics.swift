@@ -201,6 +201,7 @@ struct NodeMetrics: Sendable {
       MetricFamily("blocktree_cluster_\(name)", .gauge, help: help, value)
     }
     let role = Self.name(replica.leadership.role)
+    let leases = cluster.leases.counts
     return [
       MetricFamily(
         "blocktree_cluster_role", .gauge, help: "1 for the role of this process.",
@@ -218,6 +219,9 @@ struct NodeMetrics: Sendable {
       gauge(
         "membership_pending",
         "1 while a change of the membership is in progress.", .init(replica.membershipIsPending)),
+      gauge(
+        "lease_holders", "Clients that hold leases; 0 unless this process leads.", .integer(UInt64(leases.holders))),
+      gauge("leases", "Leases of directories; 0 unless this process leads.", .integer(UInt64(leases.leases))),
       self.members(status),
     ] + self.memberProgress(status)
   }
