@@ -16,15 +16,18 @@ struct SchemaCall: Sendable {
   let request: String
   /// Whether it has one request and one answer.
   let isUnary: Bool
-  /// Whether requests are streamed. Such a call cannot be repeated at another member.
+  /// Whether requests are streamed.
   let takesStream: Bool
 
   var descriptor: MethodDescriptor { MethodDescriptor(fullyQualifiedService: self.service, method: self.method) }
 
+  /// Whether clients repeat the call at the leader after a redirect.
+  var isRepeatable: Bool { !self.takesStream || self.method == "HoldLeases" }
+
   /// Whether each member of a cluster performs it, so that callers are not redirected to the leader.
   var isForAnyMember: Bool {
     self.service == Blocktree_V1_FilesystemService.descriptor.fullyQualifiedService
-      && !["Drain", "ListTasks", "Session"].contains(self.method)
+      && !["Drain", "HoldLeases", "ListTasks", "Session"].contains(self.method)
   }
 
   /// All calls of all services, including those that every gRPC server has.

@@ -84,7 +84,7 @@ struct Visit: Sendable {
       return Outcome(
         answer: try await self.domain.withConnection(
           to: self.door, as: self.party,
-          mayFollow: !self.call.takesStream && !(self.door == .front && self.way == .call && self.call.isForAnyMember)
+          mayFollow: self.call.isRepeatable && !(self.door == .front && self.way == .call && self.call.isForAnyMember)
         ) { connection in
           switch self.way {
           case .call:

@@ -15,10 +15,18 @@ extension Table {
           try: Files.statOwn, why: "The owner sets the mode, whatever it is, and must find the file for that."),
       Row("a file that another person has open",         no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.statOpenFile, why: "An open file is for nobody but who has opened it."),
+      Row("with a lease, in an open directory",          yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Leases.stat("/shop/diary"), why: "A holder belongs to a principal."),
+      Row("with a lease, in a closed directory",         yes, yes, no,  yes,  yes, no,  yes, no,   no,  no,
+          try: Leases.stat("/safe/letter"), why: "As without a lease."),
     ]),
     CallRows("blocktree.v1.FilesystemService/List", [
       Row("a closed directory",                          yes, yes, no,  yes,  yes, no,  yes, no,   no,  no,
           try: Files.list("/safe"), why: "It takes permission to read it, or its key."),
+      Row("an open directory, with a lease",             yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Leases.list("/shop"), why: "As for Stat."),
+      Row("a closed directory, with a lease",            yes, yes, no,  yes,  yes, no,  yes, no,   no,  no,
+          try: Leases.list("/safe"), why: "As without a lease."),
     ]),
     CallRows("blocktree.v1.FilesystemService/MakeDirectory", [
       Row("in a directory of another person",            no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
@@ -141,6 +149,12 @@ extension Table {
       Row("a file in an open directory",                 yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Files.watch("/shop/diary"),
           why: "Stat tells the same callers when the file has changed. Watches take memory, so callers need a name."),
+    ]),
+    CallRows("blocktree.v1.FilesystemService/HoldLeases", [
+      Row("at an open directory",                        yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Leases.hold("/shop"), why: "A holder takes memory and can delay changes, so it needs a name."),
+      Row("at a closed directory",                       yes, yes, no,  yes,  yes, no,  yes, no,   no,  no,
+          try: Leases.hold("/safe"), why: "As for List."),
     ]),
     CallRows("blocktree.v1.FilesystemService/OpenSession", [
       Row("of one's own",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
