@@ -14,8 +14,9 @@ struct MountPlacesTests {
   func jobs(_ scripts: MountJobs) async throws {
     let jobs = scripts.names
     try #require(!jobs.isEmpty)
-    try await Self.withFolders { _, one, other in
+    try await Self.withFolders { cluster, one, other in
       for job in jobs {
+        try await Self.awaitLeases(in: cluster, of: [one, other])
         let end = try await scripts.run(job, in: one, other)
         #expect(end.status == 0, "\(end)")
       }
@@ -26,6 +27,7 @@ struct MountPlacesTests {
   func killLeader() async throws {
     try await Self.withFolders { cluster, one, other in
       for job in ["append", "flock", "sqlite"] {
+        try await Self.awaitLeases(in: cluster, of: [one, other])
         async let end = MountJobs.twoFolders.run(job, in: one, other)
         let leader = try await cluster.leader()
         await cluster.kill(leader)
@@ -37,9 +39,20 @@ struct MountPlacesTests {
     }
   }
 
+  /// Waits until all mounts hold leases. The jobs would also pass without any.
+  private static func awaitLeases(in cluster: DaemonCluster, of folders: [String]) async throws {
+    try await eventually("the mounts hold leases") {
+      try await Program.succeed("stat", folders)
+      let leader = try await cluster.leader()
+      let holders = try await cluster.metric("blocktree_cluster_lease_holders", of: leader)
+      let leases = try await cluster.metric("blocktree_cluster_leases", of: leader)
+      return min(holders, leases) >= Double(folders.count)
+    }
+  }
+
   /// Mounts a directory of a cluster of three twice, through its first two members.
   private static func withFolders(_ body: (DaemonCluster, String, String) async throws -> Void) async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await DaemonCluster.with(3, metrics: true) { cluster in
       let profile = cluster.profileDirectory
       let addresses = try [0, 1].map { ["--address", "\(try cluster.networkAddress(of: $0))"] }
       try await cluster.btrpc("mkdir", "/both")

@@ -49,6 +49,8 @@ struct NestedMountTests {
     try await requireDisk("closed")
 
     process.signal(SIGSTOP)
+    // The kernel and the mount answer from their caches until the leases have expired.
+    try await eventually { try await Program.run("stat", ["\(folder)/place"]).errors.contains("Input/output error") }
     #expect(try await Program.run("ls", ["\(folder)/place"]).errors.contains("Input/output error"))
     _ = try await Program.run("ls", [place])
     for command in [["rmdir", "\(folder)/place"], ["mv", "\(folder)/place", "\(folder)/other"]] {

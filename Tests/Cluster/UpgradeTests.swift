@@ -185,6 +185,44 @@ struct UpgradeTests {
     }
   }
 
+  @Test(
+    "a mount gets no leases, and shows each change, until the last process is upgraded",
+    .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  func leases() async throws {
+    let former = try #require(ReleasePrograms.former)
+    try await DaemonCluster.with(3, metrics: true, release: former) { cluster in
+      for member in [0, 1] {
+        try await Self.exchange(member, of: cluster, by: .present)
+        try await cluster.settle()
+      }
+      try await cluster.btrpc("mkdir", "--parents", "/dir/sub")
+      try await MountedFolder.with("/dir", profile: cluster.profileDirectory) { folder in
+        func mode() async throws -> [String] {
+          try await Program.succeed("stat", ["--format=%a", "\(folder)/sub"]).lines
+        }
+        func leaseCount() async throws -> Double { try await cluster.metric("blocktree_cluster_leases", of: 0) }
+        try await cluster.transferLeadership(to: 0)
+        try await eventually("the mount has asked for leases, and has given up") {
+          _ = try await mode()
+          try #require(try await leaseCount() == 0)
+          let call = ["method": "blocktree.v1.FilesystemService/HoldLeases", "status": "OK"]
+          return try await cluster.metric("blocktree_calls_total", of: 0, call) > 0
+        }
+        for (leader, new) in [(2, "700"), (0, "750")] {
+          try await cluster.transferLeadership(to: leader)
+          try await cluster.btrpc("chmod", new, "/dir/sub")
+          #expect(try await mode() == [new])
+        }
+        try await Self.exchange(2, of: cluster, by: .present)
+        try await cluster.settle()
+        try await eventually("the mount gets leases") {
+          _ = try await mode()
+          return try await cluster.metric("blocktree_cluster_leases", of: cluster.leader()) > 0
+        }
+      }
+    }
+  }
+
   @Test("attributes that the former release does not know survive its changes to the files")
   func unknownAttributes() async throws {
     let former = try #require(ReleasePrograms.former)
