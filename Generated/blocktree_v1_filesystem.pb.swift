@@ -744,7 +744,7 @@ public nonisolated struct Blocktree_V1_StatRequest: Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {self._known = nil}
 
-  /// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`.
+  /// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`, and in a Session.
   public var lease: Blocktree_V1_LeaseRequest {
     get {_lease ?? Blocktree_V1_LeaseRequest()}
     set {_lease = newValue}

@@ -853,7 +853,7 @@ type StatRequest struct {
 	OpenFile string `protobuf:"bytes,3,opt,name=open_file,json=openFile,proto3" json:"open_file,omitempty"`
 	// The file, or its directory, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,4,opt,name=known,proto3" json:"known,omitempty"`
-	// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`.
+	// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`, and in a Session.
 	Lease *LeaseRequest `protobuf:"bytes,5,opt,name=lease,proto3" json:"lease,omitempty"`
 }
 
