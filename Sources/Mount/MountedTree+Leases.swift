@@ -118,7 +118,9 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
     case .access(let directories), .paths(let directories):
       await kernel?.expireAttributes(in: Set(directories))
       await self.tree.keepOpenFilesUsable(nil)
-    case .allDescriptions: await kernel?.expireAttributes(in: nil)
+    case .allDescriptions:
+      await kernel?.expireAttributes(in: nil)
+      await self.tree.keepOpenFilesUsable(nil)
     case .everything:
       await kernel?.expireAttributes(in: nil)
       await kernel?.expireNames(of: nil)

@@ -40,7 +40,7 @@ struct CachedDataChange: Hashable, Sendable {
   var origin: LeaseHolderID?
   /// For `path`: the holder that has requested the change. It gets a recall, but need not drop names for it.
   var mover: LeaseHolderID?
-  /// For `names`: the directories in which the inode gets its first name.
+  /// For `names`, and for a new inode: the directories in which the inode gets its first name.
   var newDirectories: [InodeNumber] = []
 
   /// - Parameters:
@@ -48,15 +48,16 @@ struct CachedDataChange: Hashable, Sendable {
   ///   - new: nil if the inode is removed.
   ///   - holder: the holder that has requested the changes of names.
   static func all(from old: InodeRecord?, to new: InodeRecord?, by holder: LeaseHolderID?) -> [CachedDataChange] {
+    func localParents(_ record: InodeRecord?) -> [InodeNumber] {
+      record?.links.part.parents.compactMap { $0.generation == record?.fileID.generation ? $0.inode : nil } ?? []
+    }
     guard let old else {
       // No holder knows a new inode. Its quiet time saves recalls for the first writes.
-      return new.map { [Self(subject: Subject(.description, of: $0.fileID.inode))] } ?? []
+      guard let new else { return [] }
+      let own = new.attributes.part.type == .directory ? [new.fileID.inode] : []
+      return [Self(subject: Subject(.description, of: new.fileID.inode), newDirectories: localParents(new) + own)]
     }
-    let (inode, type) = (old.fileID.inode, old.attributes.part.type)
-    func localParents(_ record: InodeRecord?) -> [InodeNumber] {
-      record?.links.part.parents.compactMap { $0.generation == old.fileID.generation ? $0.inode : nil } ?? []
-    }
-    let parents = localParents(old)
+    let (inode, type, parents) = (old.fileID.inode, old.attributes.part.type, localParents(old))
     let changesLinks = new?.links.part.version != old.links.part.version
     var changes = [
       Self(subject: Subject(.description, of: inode), directories: type == .directory ? parents + [inode] : parents)

@@ -87,7 +87,8 @@ extension LeaseTable {
     guard id != change.origin else { return false }
     guard change.subject.data == .description || change.subject.data == .absentNames else { return true }
     // An earlier change has recalled the data, and no lease has covered it since.
-    return !self.recentChanges.hasChange(of: change.subject, since: now - LeaseLimits.quietTime, unknownTo: id)
+    return !self.recentChanges.lastChangeHasDirectories(of: change)
+      || !self.recentChanges.hasChange(of: change.subject, since: now - LeaseLimits.quietTime, unknownTo: id)
   }
 
   private func recallOfUnknownData(affectedBy change: CachedDataChange, _ id: LeaseHolderID) -> UInt64? {

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Inodes
+
 /// The cached data that commits are changing, or have changed a moment ago.
 ///
 /// A read that overlaps with a change may return the former data, which the change will not recall. So such data gets
@@ -10,6 +12,8 @@ struct RecentChanges: Sendable {
   private struct History: Sendable {
     /// The origins of the unfinished changes.
     var unfinished: [LeaseHolderID?] = []
+    /// The directories whose holders the last change has left without the data.
+    var directories: [InodeNumber] = []
     var lastEnd: Instant?
     var lastOrigin: LeaseHolderID?
     /// When the last change with another origin than `lastOrigin` has ended.
@@ -20,6 +24,7 @@ struct RecentChanges: Sendable {
 
   mutating func begin(_ change: CachedDataChange) {
     self.histories[change.subject, default: History()].unfinished.append(change.origin)
+    self.histories[change.subject]?.directories = change.directories + change.newDirectories
   }
 
   /// Call this when the change was applied, or never will be.
@@ -37,6 +42,11 @@ struct RecentChanges: Sendable {
     guard let history = self.histories[subject] else { return false }
     if history.unfinished.contains(where: { $0 != holder }) { return true }
     return (history.lastOrigin == holder ? history.lastEndOfOthers : history.lastEnd).map { $0 >= start } ?? false
+  }
+
+  /// Whether the last change of the data has concerned the same directories. It may have been validated before a move.
+  func lastChangeHasDirectories(of change: CachedDataChange) -> Bool {
+    self.histories[change.subject]?.directories == change.directories
   }
 
   mutating func forgetChanges(before start: Instant) {
