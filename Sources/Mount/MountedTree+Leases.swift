@@ -32,9 +32,35 @@ extension MountedTree {
     return self.entryForReply(info, at: place, asked: .now, linkTarget: target)
   }
 
+  /// Answers the lookup of a directory if a lease covers its name, but not its description. That is the case while
+  /// programs create files in it, and each of their paths needs this lookup.
+  ///
+  /// The attributes are outdated. The kernel may not cache them, so it asks again if a program needs them.
+  func entryOfChangingDirectory(for request: FUSERequest) -> FUSEEntry? {
+    guard let leases = self.tree.leases, case .lookup(let name) = request.operation,
+      let place = try? self.entryName(name, in: request.node), let parent = self.reference(to: place.directory)
+    else { return nil }
+    let id = leases.withCache { cache, now -> FileID? in
+      guard case .file(let target)? = cache.answer(place.name, in: parent, at: now), target.type == .directory,
+        cache.description(of: target.id, at: now) == nil
+      else { return nil }
+      return target.id
+    }
+    guard let id,
+      let (node, attributes) = self.state.withLock({ $0.nodes.registerRepeatedLookup(ofDirectory: id, at: place) })
+    else { return nil }
+    let target = NamedDirectory(id: id)
+    return FUSEEntry(
+      node: node, attributes: attributes,
+      nameValidFor: self.kernelLeases?.lendName(place, in: parent, of: target) ?? .zero)
+  }
+
   /// Lets the kernel cache the parts of an entry that leases cover.
   func lend(_ entry: inout FUSEEntry, _ info: FileInfo, at place: EntryName) {
     guard let kernelLeases, let directory = self.reference(to: place.directory) else { return }
+    if info.type == .directory {
+      self.state.withLock { [entry] in $0.nodes.recordAttributes(entry.attributes, ofDirectory: entry.node) }
+    }
     entry.nameValidFor = kernelLeases.lendName(place, in: directory, of: info)
     // The kernel must ask separately for the attributes of an open file: see `notifyKernelOfChanges(in:of:)`.
     guard self.state.withLock({ $0.files.latestInfo(entry.node) }) == nil else { return }

@@ -182,6 +182,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     if let failure { return self.failureReply(request, failure) }
     do {
       if let attributes = self.recentlyFoundAttributes(request) { return .attributes(attributes, validFor: .zero) }
+      if let entry = self.entryOfChangingDirectory(for: request) { return .entry(entry) }
       let reply = try await self.perform(request)
       if case .lookup = request.operation, case .entry(let entry) = reply {
         self.state.withLock { state in

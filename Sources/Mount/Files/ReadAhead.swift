@@ -5,8 +5,8 @@ internal import BlocktreeClient
 /// Reads a file for one opening. If the program reads sequentially, the next parts are read before it asks for them.
 ///
 /// Cached parts are valid until a later version of the file is known. The kernel asks for the attributes each time a
-/// program reads, so the program sees the same contents as without this cache. For the same reason, a read may use any
-/// version since the last known one.
+/// program reads, unless a lease covers them. So the program sees the same contents as without this cache. For the same
+/// reason, a read may use any version since the last known one.
 actor ReadAhead {
   /// The latest known state of a file.
   struct KnownState: Hashable, Sendable {

@@ -63,7 +63,7 @@ struct KernelCacheLedger: Sendable {
 
   /// Notes that the kernel is given a name. Returns false if it must not cache the name, because a rename may be moving
   /// it.
-  mutating func addName(of info: FileInfo, at place: EntryName, until expiry: Instant, now: Instant) -> Bool {
+  mutating func addName(of info: some NamedFile, at place: EntryName, until expiry: Instant, now: Instant) -> Bool {
     if self.renameCount > 0, self.requests.values.contains(where: { $0.isRename && Self.locks($0, place.directory) }) {
       return false
     }
@@ -133,4 +133,20 @@ struct KernelCacheLedger: Sendable {
   private static func locks(_ request: LockingRequest, _ directory: FUSENode) -> Bool {
     request.directories.0 == directory || request.directories.1 == directory
   }
+}
+
+/// The properties of a file that decide how the kernel may cache its name.
+protocol NamedFile {
+  var id: FileID { get }
+  var type: FileType { get }
+  var linkCount: UInt32 { get }
+}
+
+extension FileInfo: NamedFile {}
+
+/// A directory of which only the id is known.
+struct NamedDirectory: NamedFile {
+  let id: FileID
+  var type: FileType { .directory }
+  var linkCount: UInt32 { 1 }
 }

@@ -43,7 +43,7 @@ final class KernelLeases: Sendable {
   }
 
   /// How long the kernel may cache a name. It must be sent to the kernel.
-  func lendName(_ place: EntryName, in directory: DirectoryReference, of info: FileInfo) -> Duration {
+  func lendName(_ place: EntryName, in directory: DirectoryReference, of info: some NamedFile) -> Duration {
     // The kernel reads a link without asking for its attributes, so it would miss a loss of access.
     guard self.kernel.canExpireNames, info.type != .symbolicLink else { return .zero }
     return self.leases.withCache { cache, now in

@@ -46,6 +46,8 @@ package struct NodeTable: Sendable {
     var mode: UInt32 = 0
     /// The target of a symbolic link, as shown here. It never changes.
     var linkTarget: [UInt8]?
+    /// The attributes of a directory at its last lookup.
+    var directoryAttributes: FUSEAttributes?
     var pages = CachedPages.nothing
     /// The end of the contents that the kernel was given, or that programs have written. In a page that reaches
     /// further, the rest is only padding. Nil if the kernel never got contents.
@@ -192,6 +194,20 @@ package struct NodeTable: Sendable {
     guard let node = self.nodesByName[place], let known = self.nodes[node], known.lookupCount > 0 else { return nil }
     self.retain(node)
     return (node, known.mode, known.byteCount)
+  }
+
+  mutating func recordAttributes(_ attributes: FUSEAttributes, ofDirectory node: FUSENode) {
+    self.nodes[node]?.directoryAttributes = attributes
+  }
+
+  /// Notes that the kernel is told again about a directory at the same place. Returns its former attributes; nil if the
+  /// directory was not looked up there before.
+  mutating func registerRepeatedLookup(ofDirectory id: FileID, at place: EntryName) -> (FUSENode, FUSEAttributes)? {
+    guard let node = self.nodesByName[place], self.nodes[node]?.file == id,
+      let attributes = self.nodes[node]?.directoryAttributes
+    else { return nil }
+    self.retain(node)
+    return (node, attributes)
   }
 
   private mutating func add(_ place: EntryName, to node: FUSENode) {
