@@ -50,6 +50,13 @@ struct LeaderSearchTests {
 
   private mutating func next() -> Place? { self.search.nextCycling(in: self.directory) }
 
+  @Test("calls go to the leader that renews leases, although a follower has served a read")
+  mutating func preferredLeader() throws {
+    self.directory.served(self.a)
+    self.directory.preferLeader(try TreePath(parsing: "/node3"))
+    #expect(self.search.nextCycling(in: self.directory) == self.c)
+  }
+
   @Test("The search starts at the profile's first process, and stays there until it fails")
   mutating func beginning() {
     #expect(self.next() == self.a)

@@ -226,6 +226,9 @@ package final class ProcessCaller: Sendable {
     }
   }
 
+  /// Sends further calls to the leader, even reads that another process has been serving.
+  func preferLeader(_ process: TreePath) { self.state.withLock { $0.registry.preferLeader(process) } }
+
   /// Adds a process, if it belongs to this directory.
   func learn(_ hint: KnownProcess) {
     self.state.withLock { state in

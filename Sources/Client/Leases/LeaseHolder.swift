@@ -150,7 +150,11 @@ package final class LeaseHolder: Sendable {
             try await withThrowingTaskGroup(of: Void.self) { group in
               group.addTask { await queue.renewRegularly() }
               defer { group.cancelAll() }
-              for try await message in response.messages { try queue.handle(message) }
+              for try await message in response.messages {
+                // Followers serve reads, too, but grant no leases.
+                if message.leaseMs > 0 { cluster.processes.preferLeader(connection.peer.path) }
+                try queue.handle(message)
+              }
               return queue.outcome
             }
           }

@@ -51,7 +51,8 @@ final class LeaseRequestQueue: Sendable {
   var outcome: Outcome { self.state.withLock { $0.outcome } }
 
   func renewRegularly() async {
-    while (try? await Task.sleep(for: LeaseHolder.renewalInterval)) != nil {
+    // All holders reconnect at once after an election. Random pauses spread their renewals.
+    while (try? await Task.sleep(for: LeaseHolder.renewalInterval * Double.random(in: 0.8...1))) != nil {
       if self.user.isIdle { self.end() } else { self.renew(.init()) }
     }
   }

@@ -73,6 +73,14 @@ package struct ClusterEndpoints: Sendable {
     self.servingProcessChangeCount += 1
   }
 
+  /// Notes that a process is serving a long call that only the leader accepts. Other calls then go there, too.
+  package mutating func preferLeader(_ process: TreePath) {
+    guard self.current.flatMap(self.processPath) != process,
+      let place = self.endpoints(of: process).first(where: { !self.unresponsiveEndpoints.contains($0) })
+    else { return }
+    self.served(place)
+  }
+
   /// Notes that an address could not be reached, or that its connection broke.
   ///
   /// - Parameter wasSilent: whether there was no answer within the time limit.

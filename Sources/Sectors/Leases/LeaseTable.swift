@@ -106,7 +106,10 @@ struct LeaseTable: Sendable {
       guard self.holders.count < LeaseLimits.holdersMax else {
         throw .limitReached("lease holders", limit: LeaseLimits.holdersMax)
       }
-      guard self.holders.values.count(where: { $0.principal == principal }) < LeaseLimits.holdersPerPrincipalMax else {
+      guard
+        self.holders.count < LeaseLimits.holdersPerPrincipalMax
+          || self.holders.values.count(where: { $0.principal == principal }) < LeaseLimits.holdersPerPrincipalMax
+      else {
         throw .limitReached("lease holders of a principal", limit: LeaseLimits.holdersPerPrincipalMax)
       }
       self.holders[id] = Holder(expiry: now + LeaseLimits.duration)
