@@ -35,9 +35,10 @@ extension MountedTree {
   /// Answers the lookup of a directory if a lease covers its name, but not its description. That is the case while
   /// programs create files in it, and each of their paths needs this lookup.
   ///
-  /// The attributes are outdated. The kernel may not cache them, so it asks again if a program needs them.
+  /// The attributes are outdated. The kernel may not cache them, so it asks again if a program needs them. But it
+  /// checks the owners of local users without asking, so a mount that stores these never answers this way.
   func entryOfChangingDirectory(for request: FUSERequest) -> FUSEEntry? {
-    guard let leases = self.tree.leases, case .lookup(let name) = request.operation,
+    guard let leases = self.tree.leases, !self.options.storesLocalOwners, case .lookup(let name) = request.operation,
       let place = try? self.entryName(name, in: request.node), let parent = self.reference(to: place.directory)
     else { return nil }
     let id = leases.withCache { cache, now -> FileID? in
