@@ -196,6 +196,11 @@ extension Replica {
   mutating func requestReadConfirmation(into effects: inout [Effect]) {
     if self.role == .leader { return self.beginReadRoundIfNeeded(into: &effects) }
     guard let leader = self.leader, !self.unsentReads.isEmpty else { return }
+    self.sendReadRequest(to: leader, into: &effects)
+  }
+
+  /// Asks the leader for its commit index, on behalf of all unsent reads.
+  mutating func sendReadRequest(to leader: MemberID, into effects: inout [Effect]) {
     // Nonces begin at a random value, so that a reply to this member before its restart is not taken for a present one.
     self.lastNonce &+= 1
     let nonce = ReadNonce(self.lastNonce)

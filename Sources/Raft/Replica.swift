@@ -67,6 +67,9 @@ public struct Replica: Sendable {
   var unsentReads: [ReadID] = []
   var readsSentToLeader: [ForwardedReadBatch] = []
   var lastNonce: UInt64
+  /// Whether clients wait for this member to apply new entries: see `Replica+CommitQueries`.
+  var hasWatchers = false
+  var commitQueries: CommitQuerySchedule?
 
   // State that a candidate uses
   var votes: [MemberID] = []
@@ -167,6 +170,7 @@ public struct Replica: Sendable {
     self.completeTransferIfReady(into: &effects)
     self.flushWrite(into: &effects)
     self.acknowledgeDurableEntries(into: &effects)
+    self.queryCommitIfDue(into: &effects)
     self.requestApplyOfDurableCommits(into: &effects)
     self.reportLeadershipAndMembership(into: &effects)
     self.setWakeAt()
@@ -199,7 +203,7 @@ public struct Replica: Sendable {
         self.nextHeartbeatRoundAt, self.remainingHeartbeatsDeadline, self.transfer?.deadline ?? .never,
         self.storageStallDeadline)
     } else {
-      next = self.electionDeadline
+      next = min(self.electionDeadline, self.commitQueries?.deadline ?? .never)
       if let oldest = self.readsSentToLeader.first { next = min(next, oldest.deadline) }
     }
     self.wakeAt = next

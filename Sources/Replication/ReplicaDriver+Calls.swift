@@ -153,6 +153,27 @@ extension ReplicaDriver {
     }
   }
 
+  // MARK: Watching
+
+  /// Registers a client that waits for this member to apply new entries. While a follower has watchers, it asks the
+  /// leader about commits instead of waiting for the next heartbeat. Balance each call with ``removeWatcher()``.
+  package func addWatcher() {
+    let isFirst = self.state.withLock { state in
+      state.watcherCount += 1
+      state.replica.setHasWatchers(true)
+      return state.watcherCount == 1
+    }
+    // Entries may already be waiting for their commit.
+    if isFirst { self.flush() }
+  }
+
+  package func removeWatcher() {
+    self.state.withLock { state in
+      state.watcherCount -= 1
+      state.replica.setHasWatchers(state.watcherCount > 0)
+    }
+  }
+
   // MARK: Leading
 
   /// The term in which this member leads. Nil unless it leads and has applied everything committed before that term, so

@@ -49,6 +49,7 @@ package final class ReplicaDriver: Sendable {
     var readsAwaitingApply: [(index: UInt64, waiter: ReadWaiter)] = []
     /// When the reads of cancelled tasks fail if they are still waiting; nanoseconds.
     var cancelledReadDeadlines: [ReadID: UInt64] = [:]
+    var watcherCount = 0
     var applied: UInt64
     /// The last entry that may be applied.
     var applyRequestedThrough: UInt64

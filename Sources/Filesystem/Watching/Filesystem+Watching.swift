@@ -44,6 +44,8 @@ extension Filesystem {
     let listener = ChangeListener(wakeUp)
     defer { member.changeFeed.remove(listener) }
     try await self.watches.withWatch(of: caller) { id in
+      member.addWatcher()
+      defer { member.removeWatcher() }
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { while true { try await Task.sleep(for: WatchLimits.checkInterval); wakeUp.yield() } }
         if let wait = request.wait {
