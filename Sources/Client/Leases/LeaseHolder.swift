@@ -35,6 +35,9 @@ package final class LeaseHolder: Sendable {
   private static let pauseForEarlierRelease = Duration.seconds(60)
   /// The first and the longest pause after a stream has broken.
   private static let retryPauses = Duration.milliseconds(10)...Duration.seconds(1)
+  /// The longest pause after a working stream has broken. Random pauses keep the holders from calling all at once while
+  /// the cluster elects a leader.
+  private static let pauseAfterInterruptionMax = Duration.milliseconds(200)
   /// How long the end of the program waits for the leader.
   private static let shutdownTimeout = Duration.seconds(1)
 
@@ -112,6 +115,9 @@ package final class LeaseHolder: Sendable {
         case .released: return .zero
         case .refused: return Self.pauseAfterRefusal
         case .closed: break
+        case .interrupted:
+          try? await Task.sleep(for: Self.pauseAfterInterruptionMax * Double.random(in: 0...1))
+          continue
         }
       } catch {
         guard let failure = try? BlocktreeError(thrown: error) else { break }
@@ -142,22 +148,32 @@ package final class LeaseHolder: Sendable {
           self.state.withLock { $0.stream = nil }
           queue.close()
         }
-        return try await connection.filesystem.holdLeases(options: options) { writer in
-          for await request in queue.requests { try await writer.write(request) }
-        } onResponse: { response in
-          defer { queue.close() }
-          return try await cluster.withPeriodicHealthChecks(over: connection) {
-            try await withThrowingTaskGroup(of: Void.self) { group in
-              group.addTask { await queue.renewRegularly() }
-              defer { group.cancelAll() }
-              for try await message in response.messages {
-                // Followers serve reads, too, but grant no leases.
-                if message.leaseMs > 0 { cluster.processes.preferLeader(connection.peer.path) }
-                try queue.handle(message)
-              }
-              return queue.outcome
-            }
+        do { return try await Self.exchange(queue, with: cluster, over: connection, options) } catch {
+          // The caller of this closure would retry at once.
+          guard queue.hasHadLeases, !Task.isCancelled else { throw error }
+          return .interrupted
+        }
+      }
+    }
+  }
+
+  private static func exchange(
+    _ queue: LeaseRequestQueue, with cluster: ClusterCaller, over connection: NodeConnection, _ options: CallOptions
+  ) async throws -> LeaseRequestQueue.Outcome {
+    try await connection.filesystem.holdLeases(options: options) { writer in
+      for await request in queue.requests { try await writer.write(request) }
+    } onResponse: { response in
+      defer { queue.close() }
+      return try await cluster.withPeriodicHealthChecks(over: connection) {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+          group.addTask { await queue.renewRegularly() }
+          defer { group.cancelAll() }
+          for try await message in response.messages {
+            // Followers serve reads, too, but grant no leases.
+            if message.leaseMs > 0 { cluster.processes.preferLeader(connection.peer.path) }
+            try queue.handle(message)
           }
+          return queue.outcome
         }
       }
     }

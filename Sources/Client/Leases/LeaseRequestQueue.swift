@@ -15,6 +15,8 @@ final class LeaseRequestQueue: Sendable {
     case refused
     /// The leader has ended the stream, and may still count on the holder.
     case closed
+    /// The stream has failed after the leader had renewed the leases.
+    case interrupted
   }
 
   private struct Renewal {
@@ -49,6 +51,7 @@ final class LeaseRequestQueue: Sendable {
   }
 
   var outcome: Outcome { self.state.withLock { $0.outcome } }
+  var hasHadLeases: Bool { self.state.withLock { $0.hasLeases } }
 
   func renewRegularly() async {
     // All holders reconnect at once after an election. Random pauses spread their renewals.
@@ -106,7 +109,7 @@ final class LeaseRequestQueue: Sendable {
   /// Call this when the stream has ended for any reason.
   func close() {
     self.continuation.finish()
-    guard self.stopUsingLeases(), self.state.withLock({ $0.hasLeases }) else { return }
+    guard self.stopUsingLeases(), self.hasHadLeases else { return }
     // The next leader waits for this. But a leader of an earlier release would not, so begin at once.
     Task { await self.user.finish(.everything) }
   }

@@ -34,6 +34,9 @@ extension FilesystemServiceHandler {
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
     let holder = try LeaseHolderID(request: first.holder, caller)
+    do throws(SectorError) { try await self.filesystem.member?.admitLeaseHolder(holder) } catch {
+      throw FilesystemError.sector(error)
+    }
     // Listing redirects the caller if another cluster serves the directory.
     _ = try await self.performCall(first.path, context) { path, caller async throws(FilesystemError) in
       try await self.filesystem.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)

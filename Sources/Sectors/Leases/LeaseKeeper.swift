@@ -41,6 +41,7 @@ package final class LeaseKeeper: Sendable {
   private let now: @Sendable () -> Instant
   private let state: Mutex<State>
   private let listeners = Mutex(Listeners())
+  private let admission = HolderAdmission()
 
   init(_ replica: ReplicaDriver, generation: Generation, now: @escaping @Sendable () -> Instant) {
     self.replica = replica
@@ -94,6 +95,14 @@ package final class LeaseKeeper: Sendable {
   }
 
   // MARK: Holders
+
+  /// Returns when a holder may open its stream. Holders for which a commit waits go first.
+  func admit(_ holder: LeaseHolderID) async throws(SectorError) {
+    try await self.admission.admit(holder) {
+      let awaited = self.listeners.withLock { $0.waiters.values.flatMap(\.deadlines.keys) }
+      return self.state.withLock { state in Set(awaited.compactMap { state.table.recalls[$0]?.holder }) }
+    }
+  }
 
   func openStream(for holder: LeaseHolderID, of principal: TreePath, in term: UInt64) throws(SectorError) -> LeaseStream
   {

@@ -49,7 +49,9 @@ struct LeaseSummary: Hashable, Sendable {
     }
   }
 
-  mutating func formUnion(_ other: LeaseSummary) { self.bits = zip(self.bits, other.bits).map(|) }
+  mutating func formUnion(_ other: LeaseSummary) {
+    for index in self.bits.indices { self.bits[index] |= other.bits[index] }
+  }
 
   // MARK: Facts
 

@@ -22,6 +22,14 @@ extension SectorCluster {
     self.leaseSupport.withLock { $0.query = query }
   }
 
+  /// Returns when this member has time for another lease holder. Call this before any other work for its stream.
+  ///
+  /// - Throws: `notLeader`; `busy`.
+  package func admitLeaseHolder(_ holder: LeaseHolderID) async throws(SectorError) {
+    try await self.requireLeadingTerm()
+    try await self.leases.admit(holder)
+  }
+
   /// Opens the stream of a lease holder at the leader. Close it with ``LeaseKeeper/close(_:)``.
   ///
   /// - Throws: `notLeader`; `limitReached`.
