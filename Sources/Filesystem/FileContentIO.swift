@@ -3,18 +3,28 @@
 internal import Inodes
 internal import Sectors
 internal import SectorStore
+private import Synchronization
 internal import Trust
 
 /// Reads and verifies the contents of inodes, and prepares changed contents for a commit. Combines sectors, integrity
 /// trees and keys.
-struct FileContentIO: Sendable {
+final class FileContentIO: Sendable {
   let volumes: VolumeTable
   let workers: CryptoThreadPool
+  private let directorySectorsRead = Atomic<UInt64>(0)
 
   /// The most bytes in one read, and in one write to a path.
   static let chunkByteCount = 1 << 20
   /// The most bytes that one call may read: more than a chunk, because callers may extend a range to whole sectors.
   private static let rangeReadByteCountMax = 4 << 20
+
+  init(volumes: VolumeTable, workers: CryptoThreadPool) {
+    self.volumes = volumes
+    self.workers = workers
+  }
+
+  /// The number of directory sectors read so far, without the nodes of integrity trees.
+  var directorySectorCountRead: UInt64 { self.directorySectorsRead.load(ordering: .relaxed) }
 
   // MARK: The tree
 
@@ -99,6 +109,10 @@ struct FileContentIO: Sendable {
     }
     if leaves.allSatisfy(\.isHole) { return [UInt8](repeating: 0, count: range.count) }
     let blocks = try await self.readUnverifiedBlocks(file, level: 0, indexes: indexes, version: version)
+    // Only directories have a format.
+    if content.directoryFormat != 0 {
+      self.directorySectorsRead.add(UInt64(leaves.count { !$0.isHole }), ordering: .relaxed)
+    }
     let opened = await self.workers.run(byteCount: range.count) { [leaves] in
       Result { () throws(IntegrityError) in
         try Self.decryptBlocks(blocks, leaves: leaves, range: range, sectorSize: content.sectorSize, cipher: cipher)

@@ -32,6 +32,8 @@ package final class Filesystem: Sendable {
   let contentBytesSent = Atomic<UInt64>(0)
   package var contentByteCountSent: UInt64 { self.contentBytesSent.load(ordering: .relaxed) }
   func noteSent(plain byteCount: Int) { self.contentBytesSent.add(UInt64(byteCount), ordering: .relaxed) }
+  /// The number of directory sectors that were read from a volume, because they were not cached.
+  package var directorySectorCountRead: UInt64 { self.content.directorySectorCountRead }
   let names = HomeEntryCache()
   let confirmedDirectoryNames = ConfirmedDirectoryNames()
   let keysFromReadcaps: KeysFromReadcaps

@@ -99,6 +99,11 @@ struct ClusterBenchTests {
       #expect(try report.values("find.read.\(size)").allSatisfy { $0 >= 4 })
       #expect(try report.values("find.memory.\(size)").count == 1)
     }
+    // A lookup reads all of the small directory, but only one path through the tree of the large one.
+    let sectors = try #require(report.rows.first { $0.name == "large directory: a name found, cold: sectors read" })
+    #expect((2.0...5.0).contains(try #require(sectors.blocktree).median))
+    #expect(try #require(sectors.beside).median > 5)
+    try report.expectMeasured(["find.sectors.small", "find.sectors.large"])
     let row = try #require(report.rows.first { $0.name == "large directory: files created and removed, 1 in flight" })
     #expect(try row.ratio?.median == report.values("change.1.large")[0] / report.values("change.1.small")[0])
   }

@@ -144,6 +144,32 @@ struct LargeDirectoryTests {
     }
   }
 
+  @Test(
+    "A service counts the directory sectors that it reads", arguments: [DirectoryList.format, DirectoryTree.format])
+  func sectorsRead(format: UInt32) async throws {
+    try await Self.withFilesystem { domain, group, filesystem in
+      if format == DirectoryTree.format { try await group.allowLargeDirectories() }
+      try await filesystem.makeDirectory("/d")
+      try await Self.fill("/d", 0..<300, filesystem)
+      let content = [UInt8](repeating: 7, count: 20_000)
+      try await filesystem.put("/d/file", content)
+      #expect(try await Self.format(of: "/d", filesystem) == format)
+      // Another service has no cache. It first reads the root directory, which has one sector.
+      let other = try await domain.filesystem(group)
+      let directory = try await other.stat(path("/d"), follow: false, for: InProcessDomain.owner)
+      #expect(other.directorySectorCountRead == 1)
+      let sectorCount = try #require(await other.newestRecord(directory.fileID)).content.part.sectorCount
+      try #require(sectorCount > 2)
+      _ = try await other.stat(path("/d/file"), follow: false, for: InProcessDomain.owner)
+      // Format 1 is read as a whole. In format 2, this lookup needs the root and one leaf.
+      let expected: UInt64 = 1 + (format == DirectoryTree.format ? 2 : sectorCount)
+      #expect(other.directorySectorCountRead == expected)
+      // Cached sectors and the sectors of files do not count.
+      #expect(try await other.get("/d/file") == content)
+      #expect(other.directorySectorCountRead == expected)
+    }
+  }
+
   @Test("A listing contains unchanged names exactly once while another service adds and removes names")
   func stableListing() async throws {
     try await Self.withFilesystem { domain, group, filesystem in

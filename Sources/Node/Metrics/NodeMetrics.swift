@@ -52,6 +52,7 @@ struct NodeMetrics: Sendable {
       families += self.storeFamilies(cluster) + self.clusterFamilies(cluster)
     }
     families += self.sentContentFamilies()
+    if let filesystem { families += self.directoryFamilies(filesystem) }
     if let scrub { families += self.scrubFamilies(scrub) }
     if let traces { families += traces.families }
     return PrometheusText(families + self.registry.families()).bytes
@@ -140,6 +141,15 @@ struct NodeMetrics: Sendable {
           .integer(filesystem.contentByteCountSent)))
     }
     return families
+  }
+
+  private func directoryFamilies(_ filesystem: Filesystem) -> [MetricFamily] {
+    [
+      MetricFamily(
+        "blocktree_directory_sectors_read_total", .counter,
+        help: "Sectors of directories that the filesystem service has read because they were not cached.",
+        .integer(filesystem.directorySectorCountRead))
+    ]
   }
 
   // MARK: Verifying

@@ -69,17 +69,24 @@ struct BlocktreeCluster: MeasuredCluster {
 
   /// Stops all members and starts them again, so that their caches are empty. They then do not verify their stores in
   /// the background, and read only what clients request.
-  func restartWithoutScrubbing() async throws {
-    let settings = "\(self.homeDirectory)/without-scrubbing.json"
-    try #"{"scrub": {"rateBytes": 0}}"#.write(toFile: settings, atomically: true, encoding: .utf8)
+  ///
+  /// - Returns: a client for the metrics of each member.
+  func restartWithoutScrubbing() async throws -> [MetricsClient] {
+    // Choose the ports before the members stop, so that none of them is a member's own port.
+    var ports: Set<Int> = []
+    while ports.count < self.members.indices.count { ports.insert(try await FreePort.find()) }
     try await self.stop()
     try await withThrowingTaskGroup(of: Void.self) { group in
-      for member in self.members.indices {
+      for (member, port) in zip(self.members.indices, ports) {
+        let settings = "\(self.homeDirectory)/without-scrubbing-\(member + 1).json"
+        try #"{"scrub": {"rateBytes": 0}, "metrics": {"listen": "127.0.0.1:\#(port)"}}"#
+          .write(toFile: settings, atomically: true, encoding: .utf8)
         group.addTask { try await self.launch(member, options: ["--config", settings]) }
       }
       try await group.waitForAll()
     }
     try await self.waitForLeader()
+    return ports.map { MetricsClient(metricsPort: $0) }
   }
 
   // MARK: Leader

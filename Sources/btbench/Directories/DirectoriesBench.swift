@@ -38,7 +38,7 @@ struct DirectoriesBench: Sendable {
   private static let comparisons: [SystemComparison] = [
     ("files created and removed, 1 in flight", "change.1"), ("files created and removed, 16 in flight", "change.16"),
     ("listed", "list"), ("a name found, cold", "find.time"), ("a name found, cold: bytes read", "find.read"),
-    ("a name found, cold: memory", "find.memory"),
+    ("a name found, cold: sectors read", "find.sectors"), ("a name found, cold: memory", "find.memory"),
   ].map { name, figure in
     SystemComparison(
       "large directory: \(name)", "\(figure).\(Size.large)",
@@ -94,7 +94,7 @@ struct DirectoriesBench: Sendable {
   private func measure(_ phase: DirectoryPhase, _ size: Size, _ site: BlocktreeCluster, _ figures: inout Figures)
     async throws
   {
-    if phase == .find { try await site.restartWithoutScrubbing() }
+    let metrics = phase == .find ? try await site.restartWithoutScrubbing() : []
     try await self.withLoads(size, site) { loads in
       switch phase {
       case .change:
@@ -103,21 +103,30 @@ struct DirectoriesBench: Sendable {
           figures.add("change.\(inFlight).\(size)", rate, "files/s")
         }
       case .list: figures.add("list.\(size)", try await loads.measureListingRate(), "names/s")
-      case .find: try await self.measureColdLookup(loads, size, pids: site.members.pids, &figures)
+      case .find: try await self.measureColdLookup(loads, size, pids: site.members.pids, metrics, &figures)
       }
     }
   }
 
-  private func measureColdLookup(_ loads: DirectoryLoads, _ size: Size, pids: [Int32], _ figures: inout Figures)
-    async throws
-  {
+  private func measureColdLookup(
+    _ loads: DirectoryLoads, _ size: Size, pids: [Int32], _ metrics: [MetricsClient], _ figures: inout Figures
+  ) async throws {
     func megabytes() throws -> Double {
       let sizes = pids.compactMap { ProcessMemory(pid: $0).anonymousMegabytes }
       guard sizes.count == pids.count else { throw BenchFailure("the memory of a process cannot be measured") }
       return sizes.reduce(0, +)
     }
+    func sectorsRead() async throws -> Int {
+      var count = 0
+      for member in metrics { count += try await member.counter("blocktree_directory_sectors_read_total") }
+      return count
+    }
+    // Load the parent's entries now, so that the lookup reads only the measured directory.
+    for try await _ in loads.client.list(BlocktreeCluster.testDirectory) {}
     // Let the work that follows a start finish.
     try await Task.sleep(for: self.scale.loadDuration)
+    // Read the metrics before and after the other figures, because a request for them uses memory and sockets.
+    let sectorCount = try await sectorsRead()
     let memory = try megabytes()
     let byteCount = try ProcessReads.byteCount(of: pids)
     let start = ContinuousClock.now
@@ -126,6 +135,7 @@ struct DirectoriesBench: Sendable {
     figures.add("find.read.\(size)", Double(try ProcessReads.byteCount(of: pids) - byteCount) / 1_024, "KiB")
     figures.add("find.time.\(size)", time / .milliseconds(1), "ms")
     figures.add("find.memory.\(size)", max(try megabytes() - memory, 0), "MB")
+    figures.add("find.sectors.\(size)", Double(try await sectorsRead() - sectorCount), "sectors")
     for _ in 0..<Self.furtherLookupCount { try await loads.findRandomName() }
     figures.add("find.memory.many.\(size)", max(try megabytes() - memory, 0), "MB")
   }

@@ -14,8 +14,8 @@ struct BenchDomain: Sendable {
   private var processCount = 0
   /// The `host:port` of each process, by directory.
   private(set) var addressesByDirectory: [String: [String]] = [:]
-  /// The call counts of the first process of each directory.
-  private(set) var callCountsByDirectory: [String: CallCounts] = [:]
+  /// The metrics of the first process of each directory.
+  private(set) var metricsByDirectory: [String: MetricsClient] = [:]
 
   /// The memory of the first process of each directory.
   private(set) var memoryByDirectory: [String: ProcessMemory] = [:]
@@ -104,8 +104,8 @@ struct BenchDomain: Sendable {
     }
     let address = try NodePrograms.address(of: self.nodeDirectory(process))
     self.addressesByDirectory[directory, default: []].append(address)
-    if self.callCountsByDirectory[directory] == nil {
-      self.callCountsByDirectory[directory] = CallCounts(metricsPort: port)
+    if self.metricsByDirectory[directory] == nil {
+      self.metricsByDirectory[directory] = MetricsClient(metricsPort: port)
     }
     if self.memoryByDirectory[directory] == nil { self.memoryByDirectory[directory] = ProcessMemory(pid: started.pid) }
     self.processCount += 1

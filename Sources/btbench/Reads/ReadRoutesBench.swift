@@ -125,12 +125,12 @@ struct ReadRoutesBench: Sendable {
   private func measureParentInvolvement(_ readers: [BenchReader], _ domain: BenchDomain, _ figures: inout Figures)
     async throws
   {
-    guard let reader = readers.first(where: { $0.route == .warm }), let calls = domain.callCountsByDirectory["/"] else {
+    guard let reader = readers.first(where: { $0.route == .warm }), let metrics = domain.metricsByDirectory["/"] else {
       return
     }
-    let before = try await calls.count(of: Self.readMethod)
+    let before = try await metrics.callCount(of: Self.readMethod)
     _ = try await reader.smallFileReadSeconds(ofEach: 100)
-    figures.add("warm.asked-above", Double(try await calls.count(of: Self.readMethod) - before), "of 100 reads")
+    figures.add("warm.asked-above", Double(try await metrics.callCount(of: Self.readMethod) - before), "of 100 reads")
   }
 
   private static let readMethod = "blocktree.v1.FilesystemService/Read"
@@ -164,10 +164,10 @@ struct ReadRoutesBench: Sendable {
   private static func firstProcessReadCounts(_ domain: BenchDomain) async throws -> [Int] {
     var counts: [Int] = []
     for directory in ["/", ReadRoute.delegatedDirectory] {
-      guard let calls = domain.callCountsByDirectory[directory] else {
+      guard let metrics = domain.metricsByDirectory[directory] else {
         throw BenchFailure("nobody serves \(directory)")
       }
-      counts.append(try await calls.count(of: self.readMethod))
+      counts.append(try await metrics.callCount(of: self.readMethod))
     }
     return counts
   }

@@ -3,8 +3,8 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// The number of calls that a node has answered, read from its metrics.
-struct CallCounts: Sendable {
+/// Reads the metrics of a node.
+struct MetricsClient: Sendable {
   /// The port on the loopback interface, as set by the node's `metrics.listen`.
   let metricsPort: Int
 
@@ -14,12 +14,23 @@ struct CallCounts: Sendable {
   /// The number of finished calls of a method, including failed ones.
   ///
   /// - Parameter method: with the service's name: `blocktree.v1.FilesystemService/Read`.
-  func count(of method: String) async throws -> Int {
+  func callCount(of method: String) async throws -> Int {
     // blocktree_calls_total{method="…",status="OK"} 12
     let lines = try await self.metricsPage().split(separator: "\n").filter {
       $0.hasPrefix("blocktree_calls_total{") && $0.contains("\"\(method)\"")
     }
     return lines.reduce(0) { sum, line in sum + (line.split(separator: " ").last.flatMap { Int($0) } ?? 0) }
+  }
+
+  /// The value of a counter without labels.
+  ///
+  /// - Throws: if the node does not have this counter.
+  func counter(_ name: String) async throws -> Int {
+    let line = try await self.metricsPage().split(separator: "\n").first { $0.hasPrefix("\(name) ") }
+    guard let value = line?.split(separator: " ").last.flatMap({ Int($0) }) else {
+      throw BenchFailure("the metrics of a process do not contain \(name)")
+    }
+    return value
   }
 
   private func metricsPage() async throws -> String {
