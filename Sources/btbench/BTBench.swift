@@ -42,6 +42,11 @@ struct BTBench: AsyncParsableCommand {
     }
   }
 
+  /// Prints a line to standard error, so that standard output has only the results.
+  static func printProgress(_ text: String) {
+    FileHandle.standardError.write(Data("\(text)\n".utf8))
+  }
+
   /// The directory of this program. Resolved only once, because a build may replace the program meanwhile.
   static let programDirectory = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
     .deletingLastPathComponent().path

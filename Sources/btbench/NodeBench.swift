@@ -6,13 +6,9 @@ private import Glibc
 
 /// Measures all phases in each run, including the baselines, so that compared figures are measured close together.
 struct NodeBench: Sendable {
+  let setup: BenchSetup
   let scale: Scale
   let phases: [NodeBenchPhase]
-  let runCount: Int
-  /// An existing directory, which the caller must remove.
-  let directory: String
-  let btnodePath: String
-  let btrpcPath: String
   let btbenchPath: String
   /// The directory with the load generator for grpc-go.
   let grpcLoadDirectory: String
@@ -48,25 +44,26 @@ struct NodeBench: Sendable {
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
+    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
   }
 
-  private var log: String { "\(self.directory)/node.log" }
+  private var log: String { "\(self.setup.workDirectory)/node.log" }
 
   private var grpcBaseline: GRPCBaseline {
-    GRPCBaseline(scale: self.scale, programDirectory: self.grpcLoadDirectory, directory: "\(self.directory)/grpc")
+    GRPCBaseline(
+      scale: self.scale, programDirectory: self.grpcLoadDirectory, directory: "\(self.setup.workDirectory)/grpc")
   }
 
   private func run(_ record: inout RunResults) async throws {
     var nodes = 0
     // After a failure, the next phase gets a new node.
     var node: BenchNode?
-    for run in 1...self.runCount {
+    for run in 1...self.setup.runCount {
       record.figures.currentRound = run
       var peaks: [String: Double] = [:]
       for phase in self.phases {
         try Task.checkCancellation()
-        Self.printProgress("run \(run) of \(self.runCount): \(phase.rawValue)")
+        BTBench.printProgress("run \(run) of \(self.setup.runCount): \(phase.rawValue)")
         guard phase.usesNode else {
           try await record.attempt("run \(run), \(phase.rawValue)") {
             try await self.measureBaseline(phase, &$0.figures)
@@ -77,7 +74,8 @@ struct NodeBench: Sendable {
         try await record.attempt("run \(run), \(phase.rawValue)", log: self.log) { record in
           if node == nil {
             nodes += 1
-            node = try await BenchNode.start(self.btnodePath, home: "\(self.directory)/node-\(nodes)", log: self.log)
+            node = try await BenchNode.start(
+              self.setup.btnodePath, home: "\(self.setup.workDirectory)/node-\(nodes)", log: self.log)
           }
           guard let node else { return }
           try await self.measurePhase(phase, node, &peaks, &record.figures)
@@ -101,14 +99,14 @@ struct NodeBench: Sendable {
       let site = NodeMeasurements(node: node, client: client, scale: self.scale)
       let loads = GoGRPCClientLoads(
         scale: self.scale, programDirectory: self.grpcLoadDirectory, node: node,
-        logPathPrefix: "\(self.directory)/clients")
+        logPathPrefix: "\(self.setup.workDirectory)/clients")
       switch phase {
       case .clients:
         try await site.withSmallFile { try await loads.measureSmallCalls(file: $0, &figures) }
         try await site.withLargeFile { try await loads.measureDownload(file: $0, &figures) }
       case .busy:
         try await site.withSmallFile { file in
-          try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: "\(self.directory)/busy.log") {
+          try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: "\(self.setup.workDirectory)/busy.log") {
             try await self.grpcBaseline.measure(suffix: BusyMachine.figureSuffix, &figures)
             try await loads.measureSmallCalls(file: file, suffix: BusyMachine.figureSuffix, &figures)
           }
@@ -124,22 +122,19 @@ struct NodeBench: Sendable {
   }
 
   private func measureBaseline(_ phase: NodeBenchPhase, _ figures: inout Figures) async throws {
-    let yardsticks = DiskAndProcessorBaselines(scale: self.scale, directory: "\(self.directory)/yardstick")
+    let yardsticks = DiskAndProcessorBaselines(scale: self.scale, directory: "\(self.setup.workDirectory)/yardstick")
     switch phase {
     case .disk: try await yardsticks.measureDisk(&figures)
     case .crypto: try await yardsticks.measureEncryptionAndHashing(&figures)
     case .tls:
       let baseline = TLSBaseline(
-        transferByteCount: self.scale.transferByteCount, directory: "\(self.directory)/tls")
+        transferByteCount: self.scale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
       try await baseline.measure(&figures)
     case .grpc: try await self.grpcBaseline.measure(&figures)
     case .start:
-      try await CommandStartBench(btrpcPath: self.btrpcPath, log: "\(self.directory)/start.log").measure(&figures)
+      try await CommandStartBench(btrpcPath: self.setup.btrpcPath, log: "\(self.setup.workDirectory)/start.log")
+        .measure(&figures)
     case .clients, .busy, .commits, .reads, .stat, .transfer, .files: break
     }
-  }
-
-  private static func printProgress(_ text: String) {
-    FileHandle.standardError.write(Data("\(text)\n".utf8))
   }
 }

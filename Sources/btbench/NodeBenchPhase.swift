@@ -3,7 +3,7 @@
 internal import ArgumentParser
 
 /// The parts of the node benchmark that can run on their own.
-enum NodeBenchPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum NodeBenchPhase: String, BenchPart {
   /// The machine's disk, without a node.
   case disk
   /// Encryption and hashing with OpenSSL, on one core.

@@ -13,14 +13,11 @@ struct NodeCommand: AsyncParsableCommand {
       status is 1. A note names the programs for comparison that are missing.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this phase; may be repeated: \(NodeBenchPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: NodeBenchPhase.optionHelp())
   var only: [NodeBenchPhase] = []
 
-  @Option(help: "The number of runs.")
-  var runs: Int?
+  @OptionGroup
+  var repetition: RunsOption
 
   @Option(help: ArgumentHelp("The folder into which scripts/install-grpc installs.", valueName: "dir"))
   var grpc = ".build/grpc"
@@ -28,17 +25,12 @@ struct NodeCommand: AsyncParsableCommand {
   @OptionGroup
   var common: NodeOptions
 
-  func validate() throws {
-    if let runs, !(1...100).contains(runs) { throw ValidationError("--runs must be 1 to 100.") }
-  }
-
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
-      let phases = NodeBenchPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) }
+    try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 3) { setup in
+      let phases = NodeBenchPhase.selected(by: self.only)
       let bench = NodeBench(
-        scale: self.common.quick ? .quick : .full, phases: phases, runCount: self.runs ?? (self.common.quick ? 1 : 3),
-        directory: directory, btnodePath: self.common.btnodePath,
-        btrpcPath: self.common.btrpcPath, btbenchPath: "\(BTBench.programDirectory)/btbench",
+        setup: setup, scale: self.common.quick ? .quick : .full, phases: phases,
+        btbenchPath: "\(BTBench.programDirectory)/btbench",
         grpcLoadDirectory: self.grpc)
       return await bench.run()
     }

@@ -27,13 +27,20 @@ struct NodeOptions: ParsableArguments {
     help: ArgumentHelp("The btrpc executable. Default: btrpc beside this program.", valueName: "file"))
   var customBtrpcPath: String?
 
-  var btnodePath: String { self.customBtnodePath ?? "\(BTBench.programDirectory)/btnode" }
-  var btrpcPath: String { self.customBtrpcPath ?? "\(BTBench.programDirectory)/btrpc" }
-
   /// Measures in a new temporary directory, and prints the results, even if the user interrupts the measurement.
-  func measureAndPrint(_ measure: @escaping @Sendable (_ directory: String) async -> Report) async throws {
+  ///
+  /// - Parameters:
+  ///   - runCount: the number of runs that the user chose.
+  ///   - defaultRunCount: the number of runs if the user chose none, and did not pass `--quick`.
+  func measureAndPrint(
+    runCount: Int?, default defaultRunCount: Int, _ measure: @escaping @Sendable (BenchSetup) async -> Report
+  ) async throws {
     let directory = try BTBench.makeWorkDirectory(in: self.dir)
     defer { try? FileManager.default.removeItem(atPath: directory) }
-    try await BTBench.cancelOnSignal { await measure(directory) }.show(json: self.json)
+    let setup = BenchSetup(
+      runCount: runCount ?? (self.quick ? 1 : defaultRunCount), workDirectory: directory,
+      btnodePath: self.customBtnodePath ?? "\(BTBench.programDirectory)/btnode",
+      btrpcPath: self.customBtrpcPath ?? "\(BTBench.programDirectory)/btrpc")
+    try await BTBench.cancelOnSignal { await measure(setup) }.show(json: self.json)
   }
 }

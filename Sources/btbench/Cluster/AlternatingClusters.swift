@@ -9,8 +9,7 @@ struct AlternatingClusters: Sendable {
   let memberCount: Int
   /// The directory with `etcd` and `etcdload`.
   let etcdDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
+  let setup: BenchSetup
   /// Must not exist. Removed at the end.
   let directory: String
 
@@ -20,13 +19,12 @@ struct AlternatingClusters: Sendable {
   private var failedToStart: Set<ClusterSystem> = []
 
   init(
-    of peers: [ClusterSystem], memberCount: Int, etcd: String, node: String, tool: String, directory: String
+    of peers: [ClusterSystem], memberCount: Int, etcd: String, setup: BenchSetup, directory: String
   ) {
     self.systems = peers
     self.memberCount = memberCount
     self.etcdDirectory = etcd
-    self.btnodePath = node
-    self.btrpcPath = tool
+    self.setup = setup
     self.directory = directory
   }
 
@@ -68,7 +66,8 @@ struct AlternatingClusters: Sendable {
       switch system {
       case .etcd: try await EtcdCluster(self.memberCount, programs: self.etcdDirectory, directory: directory)
       case .blocktree:
-        try BlocktreeCluster(self.memberCount, node: self.btnodePath, tool: self.btrpcPath, directory: directory)
+        try BlocktreeCluster(
+          self.memberCount, node: self.setup.btnodePath, tool: self.setup.btrpcPath, directory: directory)
       }
     do {
       try await cluster.start()

@@ -5,7 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 
 /// The parts of the cluster benchmark that can run on their own.
-enum ClusterPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum ClusterPhase: String, BenchPart {
   /// Durable writes of 4 KiB.
   case puts
   /// Reads of 4 KiB.
@@ -30,10 +30,10 @@ enum ClusterSystem: String, CaseIterable, Sendable, ExpressibleByArgument {
 
 /// Measures clusters in alternation: each load on one is followed by the same load on the other.
 struct ClusterBench: Sendable {
+  let setup: BenchSetup
   let phases: [ClusterPhase]
   let systems: [ClusterSystem]
   let memberCount: Int
-  let runCount: Int
   /// The number of trials in each run.
   let failoverTrialCount: Int
   /// The numbers of operations in flight to measure.
@@ -44,12 +44,8 @@ struct ClusterBench: Sendable {
   let idleTime: Duration
   /// The sizes of the file loads.
   let fileLoadScale: Scale
-  /// An existing directory, which the caller must remove.
-  let directory: String
   /// The directory with `etcd` and `etcdload`.
   let etcdDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
 
   /// The duration of one failover trial. It includes the time before the leader is killed and the recovery.
   private static let failoverTrialMilliseconds = 5_000
@@ -87,7 +83,7 @@ struct ClusterBench: Sendable {
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
     return Report(
-      scale: self.fileLoadScale, roundCount: self.runCount, comparisons: self.comparisons, runResults: record)
+      scale: self.fileLoadScale, roundCount: self.setup.runCount, comparisons: self.comparisons, runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
@@ -98,17 +94,15 @@ struct ClusterBench: Sendable {
         record.addNote("\(name): quickest with \(text) (processes × connections of the client)")
       }
     }
-    for run in 1...self.runCount {
+    for run in 1...self.setup.runCount {
       record.figures.currentRound = run
       var turns = AlternatingClusters(
-        of: self.systems, memberCount: self.memberCount, etcd: self.etcdDirectory, node: self.btnodePath,
-        tool: self.btrpcPath,
-        directory: "\(self.directory)/run-\(run)")
-      // Alternate the order, so that neither system always comes first.
-      let order = run.isMultiple(of: 2) ? self.systems.reversed() : self.systems
+        of: self.systems, memberCount: self.memberCount, etcd: self.etcdDirectory, setup: self.setup,
+        directory: "\(self.setup.workDirectory)/run-\(run)")
+      let order = self.systems.alternated(inRun: run)
       for phase in self.phases {
         try Task.checkCancellation()
-        Self.printProgress("run \(run) of \(self.runCount): \(phase)")
+        BTBench.printProgress("run \(run) of \(self.setup.runCount): \(phase)")
         switch phase {
         case .puts, .gets:
           let operation: LoadSpecification.Operation = phase == .puts ? .put : .get
@@ -139,7 +133,7 @@ struct ClusterBench: Sendable {
           if phase == .transfer, self.systems.count > 1 {
             try await record.attempt("run \(run), nginx") { record in
               let baseline = TLSBaseline(
-                transferByteCount: self.fileLoadScale.transferByteCount, directory: "\(self.directory)/tls")
+                transferByteCount: self.fileLoadScale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
               try await baseline.measure(&record.figures)
             }
           }
@@ -151,10 +145,6 @@ struct ClusterBench: Sendable {
       }
       try await turns.end(&record)
     }
-  }
-
-  private static func printProgress(_ text: String) {
-    FileHandle.standardError.write(Data("\(text)\n".utf8))
   }
 
   // MARK: Phases

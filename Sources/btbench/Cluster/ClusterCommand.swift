@@ -17,10 +17,7 @@ struct ClusterCommand: AsyncParsableCommand {
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this phase; may be repeated: \(ClusterPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: ClusterPhase.optionHelp())
   var only: [ClusterPhase] = []
 
   @Option(
@@ -50,7 +47,7 @@ struct ClusterCommand: AsyncParsableCommand {
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1), (1...100).contains(self.failoverTrialCount ?? 1) else {
+    guard RunsOption.allowedCounts.contains(self.runs ?? 1), (1...100).contains(self.failoverTrialCount ?? 1) else {
       throw ValidationError("--runs and --trials must be 1 to 100.")
     }
     guard (1...7).contains(self.members) else { throw ValidationError("A cluster can have 1 to 7 members.") }
@@ -63,19 +60,17 @@ struct ClusterCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.runs, default: 3) { setup in
       let bench = ClusterBench(
-        phases: ClusterPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) },
+        setup: setup, phases: ClusterPhase.selected(by: self.only),
         systems: ClusterSystem.allCases.filter { self.onlySystem == nil || self.onlySystem == $0 },
         memberCount: self.members,
-        runCount: self.runs ?? (self.common.quick ? 1 : 3),
         failoverTrialCount: self.failoverTrialCount ?? (self.common.quick ? 1 : 4),
         inFlightCounts: self.inFlightCounts.isEmpty ? [1, 16, 64, 256] : self.inFlightCounts,
         loadMilliseconds: self.common.quick ? 300 : 2_000, preparationMilliseconds: self.common.quick ? 400 : 1_500,
         idleTime: .seconds(self.common.quick ? 1 : 10),
-        fileLoadScale: self.common.quick ? .quick : .full, directory: directory,
-        etcdDirectory: self.etcd,
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath)
+        fileLoadScale: self.common.quick ? .quick : .full,
+        etcdDirectory: self.etcd)
       return await bench.run()
     }
   }

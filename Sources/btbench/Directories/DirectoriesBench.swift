@@ -5,7 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 
 /// The parts of the directories benchmark that can run on their own.
-enum DirectoryPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum DirectoryPhase: String, BenchPart {
   /// Creating and removing files.
   case change
   /// Listing all names.
@@ -16,14 +16,10 @@ enum DirectoryPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
 
 /// Compares a large directory with a small one, in a cluster of three processes.
 struct DirectoriesBench: Sendable {
+  let setup: BenchSetup
   let phases: [DirectoryPhase]
   /// `fileCount` is the number of names in the large directory.
   let scale: Scale
-  let runCount: Int
-  /// An existing directory, which the caller must remove.
-  let workDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
 
   private static let smallNameCount = 1_000
   private static let inFlightCounts = [1, 16]
@@ -47,35 +43,35 @@ struct DirectoriesBench: Sendable {
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
+    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
-    let site = try BlocktreeCluster(
-      3, node: self.btnodePath, tool: self.btrpcPath, directory: "\(self.workDirectory)/domain")
-    let isFilled = try await record.attempt("creation of the names", log: site.log) { record in
-      try await site.start()
-      try await site.btrpc("cluster", "raise-format")
-      for size in Size.allCases {
-        FileHandle.standardError.write(Data("filling the \(size) directory\n".utf8))
-        let rate = try await self.withLoads(size, site) { try await $0.measureFillRate() }
-        record.figures.add("fill.\(size)", rate, "names/s")
-      }
+    try await self.setup.withCluster(
+      preparationName: "creation of the names", &record, prepare: self.fill, measure: self.measureRuns)
+  }
+
+  private func fill(_ site: BlocktreeCluster, _ record: inout RunResults) async throws {
+    try await site.raiseFormat()
+    for size in Size.allCases {
+      BTBench.printProgress("filling the \(size) directory")
+      let rate = try await self.withLoads(size, site) { try await $0.measureFillRate() }
+      record.figures.add("fill.\(size)", rate, "names/s")
     }
-    guard isFilled else { return }
+  }
+
+  private func measureRuns(_ site: BlocktreeCluster, _ record: inout RunResults) async throws {
     for phase in self.phases {
-      for run in 1...self.runCount {
+      for run in 1...self.setup.runCount {
         record.figures.currentRound = run
-        FileHandle.standardError.write(Data("\(phase): run \(run) of \(self.runCount)\n".utf8))
-        // Alternate the order, so that neither directory always comes first.
-        for size in run.isMultiple(of: 2) ? Size.allCases.reversed() : Size.allCases {
+        BTBench.printProgress("\(phase): run \(run) of \(self.setup.runCount)")
+        for size in Size.allCases.alternated(inRun: run) {
           try await record.attempt("run \(run), \(phase), \(size)", log: site.log) {
             try await self.measure(phase, size, site, &$0.figures)
           }
         }
       }
     }
-    try await record.attempt("end of the processes", log: site.log) { _ in try await site.stop() }
   }
 
   /// Calls `body` with a new client that is connected to the leader.

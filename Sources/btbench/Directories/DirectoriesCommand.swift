@@ -12,23 +12,19 @@ struct DirectoriesCommand: AsyncParsableCommand {
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this phase; may be repeated: \(DirectoryPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: DirectoryPhase.optionHelp())
   var only: [DirectoryPhase] = []
 
   @Option(help: "The number of names in the large directory. Default: 1000000, or 12000 with --quick.")
   var names: Int?
 
-  @Option(help: "The number of runs.")
-  var runs: Int?
+  @OptionGroup
+  var repetition: RunsOption
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
     guard (1...100_000_000).contains(self.names ?? 1) else { throw ValidationError("--names must be 1 to 100000000.") }
   }
 
@@ -37,11 +33,9 @@ struct DirectoriesCommand: AsyncParsableCommand {
     let scale = Scale(
       loadMilliseconds: self.common.quick ? 100 : 3_000, transferByteCount: 0,
       fileCount: self.names ?? (self.common.quick ? 12_000 : 1_000_000), readInodeCount: 0, syncedByteCount: 0)
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 5) { setup in
       let bench = DirectoriesBench(
-        phases: DirectoryPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) }, scale: scale,
-        runCount: self.runs ?? (self.common.quick ? 1 : 5), workDirectory: directory,
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath)
+        setup: setup, phases: DirectoryPhase.selected(by: self.only), scale: scale)
       return await bench.run()
     }
   }

@@ -6,7 +6,7 @@ internal import Foundation
 private import Synchronization
 
 /// The situations in which the leader is killed.
-enum LeaseScenario: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum LeaseScenario: String, BenchPart {
   /// No client holds a lease.
   case unleased
   /// The writer's directory is not leased.
@@ -17,14 +17,10 @@ enum LeaseScenario: String, CaseIterable, Sendable, ExpressibleByArgument {
 
 /// Measures failover in a cluster of three processes while many clients hold leases, and some of them are stopped.
 struct LeasesBench: Sendable {
+  let setup: BenchSetup
   let scenarios: [LeaseScenario]
   /// `fileCount` is the number of holders, at least 2. The load time is the duration of a trial.
   let scale: Scale
-  let runCount: Int
-  /// An existing directory, which the caller must remove.
-  let workDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
 
   /// The number of holders that one principal may have.
   static let holderCountMax = 1_024
@@ -49,27 +45,28 @@ struct LeasesBench: Sendable {
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
+    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
-    let site = try BlocktreeCluster(
-      3, node: self.btnodePath, tool: self.btrpcPath, directory: "\(self.workDirectory)/domain")
-    let hasStarted = try await record.attempt("start of the processes", log: site.log) { _ in
-      try await site.start()
-      // At format level 1, a cluster grants no leases while a member is down.
-      try await site.btrpc("cluster", "raise-format")
-      try await site.withFileLoads(site.waitForLeader(), self.scale) { files in
-        try await files.client.makeDirectory(Self.writerDirectory)
-        _ = try await files.measureFileRate { try await files.client.makeDirectory(Self.directory(ofHolder: $0)) }
-      }
+    try await self.setup.withCluster(
+      &record, prepare: { site, _ in try await self.prepare(site) }, measure: self.measureRuns)
+  }
+
+  private func prepare(_ site: BlocktreeCluster) async throws {
+    // At format level 1, a cluster grants no leases while a member is down.
+    try await site.raiseFormat()
+    try await site.withFileLoads(site.waitForLeader(), self.scale) { files in
+      try await files.client.makeDirectory(Self.writerDirectory)
+      _ = try await files.measureFileRate { try await files.client.makeDirectory(Self.directory(ofHolder: $0)) }
     }
-    guard hasStarted else { return }
-    for run in 1...self.runCount {
+  }
+
+  private func measureRuns(_ site: BlocktreeCluster, _ record: inout RunResults) async throws {
+    for run in 1...self.setup.runCount {
       record.figures.currentRound = run
-      // Alternate the order, so that no scenario always comes first.
-      for scenario in run.isMultiple(of: 2) ? self.scenarios.reversed() : self.scenarios {
-        FileHandle.standardError.write(Data("run \(run) of \(self.runCount): \(scenario)\n".utf8))
+      for scenario in self.scenarios.alternated(inRun: run) {
+        BTBench.printProgress("run \(run) of \(self.setup.runCount): \(scenario)")
         try await record.attempt("run \(run), \(scenario)", log: site.log) {
           try await self.runTrial(scenario, site, &$0.figures)
         }
@@ -77,7 +74,6 @@ struct LeasesBench: Sendable {
         try await Task.sleep(for: Self.pauseAfterTrial)
       }
     }
-    try await record.attempt("end of the processes", log: site.log) { _ in try await site.stop() }
   }
 
   private func runTrial(_ scenario: LeaseScenario, _ site: BlocktreeCluster, _ figures: inout Figures) async throws {

@@ -13,23 +13,19 @@ struct LeasesCommand: AsyncParsableCommand {
       If a trial fails, the other trials are still measured, and the exit status is 1.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this scenario; may be repeated: \(LeaseScenario.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: LeaseScenario.optionHelp("Run only this scenario"))
   var only: [LeaseScenario] = []
 
   @Option(help: "The number of clients that hold leases. Default: 1000, or 20 with --quick.")
   var holders: Int?
 
-  @Option(help: "The number of runs.")
-  var runs: Int?
+  @OptionGroup
+  var repetition: RunsOption
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
     guard (2...LeasesBench.holderCountMax).contains(self.holders ?? 2) else {
       throw ValidationError("--holders must be 2 to \(LeasesBench.holderCountMax).")
     }
@@ -40,11 +36,9 @@ struct LeasesCommand: AsyncParsableCommand {
     let scale = Scale(
       loadMilliseconds: self.common.quick ? 4_000 : 12_000, transferByteCount: 0,
       fileCount: self.holders ?? (self.common.quick ? 20 : 1_000), readInodeCount: 0, syncedByteCount: 0)
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 5) { setup in
       let bench = LeasesBench(
-        scenarios: LeaseScenario.allCases.filter { self.only.isEmpty || self.only.contains($0) }, scale: scale,
-        runCount: self.runs ?? (self.common.quick ? 1 : 5), workDirectory: directory,
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath)
+        setup: setup, scenarios: LeaseScenario.selected(by: self.only), scale: scale)
       return await bench.run()
     }
   }

@@ -3,7 +3,7 @@
 internal import ArgumentParser
 
 /// The kind of folder that is measured.
-enum FolderKind: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum FolderKind: String, BenchPart {
   case disk
   /// A mount with default options, which caches names and attributes under leases.
   case mount

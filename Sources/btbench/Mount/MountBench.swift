@@ -5,7 +5,7 @@ internal import Foundation
 internal import NIOPosix
 
 /// The parts of the mount benchmark that can run on their own.
-enum MountPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum MountPhase: String, BenchPart {
   /// A large file, written and read sequentially.
   case large
   /// A large file, read at random positions.
@@ -18,17 +18,13 @@ enum MountPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
 
 /// Measures a mounted directory with ordinary file operations, as other programs use it.
 struct MountBench: Sendable {
+  let setup: BenchSetup
   let phases: [MountPhase]
   let folderKinds: [FolderKind]
   let scale: Scale
   /// The pause before `git status` is repeated.
   let gitPause: Duration
   let memberCount: Int
-  let runCount: Int
-  /// An existing directory, which the caller must remove.
-  let workDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
   let sshdPath: String
 
   static let full = Scale(
@@ -59,40 +55,40 @@ struct MountBench: Sendable {
     }
   }
 
-  private var log: String { "\(self.workDirectory)/log" }
+  private var log: String { "\(self.setup.workDirectory)/log" }
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
     return Report(
-      scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons(of: record.figures),
+      scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons(of: record.figures),
       runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
     let archive = TarAndGitLoads(
-      archiveDirectory: "\(self.workDirectory)/archive", fileCount: self.scale.fileCount, log: self.log)
+      archiveDirectory: "\(self.setup.workDirectory)/archive", fileCount: self.scale.fileCount, log: self.log)
     if self.phases.contains(.tree) { try await archive.makeArchive() }
-    let site = try BlocktreeCluster(
-      self.memberCount, node: self.btnodePath, tool: self.btrpcPath, directory: "\(self.workDirectory)/domain")
-    guard try await record.attempt("start of the processes", log: site.log, { _ in try await site.start() }) else {
-      return
-    }
-    for run in 1...self.runCount {
+    try await self.setup.withCluster(
+      memberCount: self.memberCount, &record, measure: { try await self.measureRuns($0, archive, &$1) })
+  }
+
+  private func measureRuns(_ site: BlocktreeCluster, _ archive: TarAndGitLoads, _ record: inout RunResults) async throws
+  {
+    for run in 1...self.setup.runCount {
       record.figures.currentRound = run
       for way in self.folderKinds {
-        FileHandle.standardError.write(Data("run \(run) of \(self.runCount): \(way.rawValue)\n".utf8))
+        BTBench.printProgress("run \(run) of \(self.setup.runCount): \(way.rawValue)")
         try await record.attempt("run \(run), \(way.text)", log: self.log) { record in
           try await self.measureFolder(way, site, archive, &record)
         }
       }
     }
-    try await record.attempt("end of the processes", log: site.log) { _ in try await site.stop() }
   }
 
   private func measureFolder(
     _ kind: FolderKind, _ site: BlocktreeCluster, _ archive: TarAndGitLoads, _ record: inout RunResults
   ) async throws {
-    let sshDirectory = URL(fileURLWithPath: "\(self.workDirectory)/ssh").path
+    let sshDirectory = URL(fileURLWithPath: "\(self.setup.workDirectory)/ssh").path
     defer { try? FileManager.default.removeItem(atPath: sshDirectory) }
     var folder = try await self.makeFolder(kind, site, sshDirectory: sshDirectory)
     defer { folder.forceUnmount() }
@@ -119,12 +115,12 @@ struct MountBench: Sendable {
   private func makeFolder(_ kind: FolderKind, _ site: BlocktreeCluster, sshDirectory: String) async throws
     -> MeasuredFolder
   {
-    let path = "\(self.workDirectory)/\(kind.rawValue)"
+    let path = "\(self.setup.workDirectory)/\(kind.rawValue)"
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
     if let options = kind.mountOptions {
       return MeasuredFolder(kind, at: path, memberPids: site.members.pids) {
         try await BenchMount(
-          BlocktreeCluster.testDirectory, at: path, options, profile: site.ownerProfile, tool: self.btrpcPath,
+          BlocktreeCluster.testDirectory, at: path, options, profile: site.ownerProfile, tool: self.setup.btrpcPath,
           log: self.log)
       }
     }

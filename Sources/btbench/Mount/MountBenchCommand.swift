@@ -15,17 +15,10 @@ struct MountBenchCommand: AsyncParsableCommand {
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this phase; may be repeated: \(MountPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: MountPhase.optionHelp())
   var only: [MountPhase] = []
 
-  @Option(
-    name: .customLong("kind"),
-    help: ArgumentHelp(
-      "Measure only this kind of folder; may be repeated: "
-        + "\(FolderKind.allCases.map(\.rawValue).joined(separator: ", ")).", valueName: "name"))
+  @Option(name: .customLong("kind"), help: FolderKind.optionHelp("Measure only this kind of folder"))
   var kinds: [FolderKind] = []
 
   @Option(help: ArgumentHelp("The sshd executable. If it does not exist, an installed one is used.", valueName: "file"))
@@ -34,26 +27,23 @@ struct MountBenchCommand: AsyncParsableCommand {
   @Option(help: "How many processes serve the directory.")
   var members = 3
 
-  @Option(help: "The number of runs.")
-  var runs: Int?
+  @OptionGroup
+  var repetition: RunsOption
 
   @OptionGroup
   var common: NodeOptions
 
   func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
     guard (1...7).contains(self.members) else { throw ValidationError("The number of processes must be 1 to 7.") }
   }
 
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 3) { setup in
       let bench = MountBench(
-        phases: MountPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) },
-        folderKinds: FolderKind.allCases.filter { self.kinds.isEmpty || self.kinds.contains($0) },
+        setup: setup, phases: MountPhase.selected(by: self.only),
+        folderKinds: FolderKind.selected(by: self.kinds),
         scale: self.common.quick ? MountBench.quick : MountBench.full,
-        gitPause: self.common.quick ? .milliseconds(100) : .seconds(6), memberCount: self.members,
-        runCount: self.runs ?? (self.common.quick ? 1 : 3), workDirectory: directory,
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath, sshdPath: self.sshd)
+        gitPause: self.common.quick ? .milliseconds(100) : .seconds(6), memberCount: self.members, sshdPath: self.sshd)
       return await bench.run()
     }
   }

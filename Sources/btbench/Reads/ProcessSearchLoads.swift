@@ -16,13 +16,13 @@ struct ProcessSearchLoads: Sendable {
   func measure(_ domain: inout BenchDomain, rounds: Int, _ figures: inout Figures) async throws {
     var scopes = [ReadRoute.delegatedDirectory]
     while scopes.count < self.delegationDepth {
-      ReadRoutesBench.printProgress("delegation \(scopes.count + 1) of \(self.delegationDepth)")
+      BTBench.printProgress("delegation \(scopes.count + 1) of \(self.delegationDepth)")
       let scope = "\(scopes.last ?? "")/inner"
       try await domain.delegate(scope, to: 1)
       scopes.append(scope)
     }
     let profile = try domain.connectionProfile(startingIn: "/")
-    ReadRoutesBench.printProgress("finds")
+    BTBench.printProgress("finds")
     for round in 1...rounds {
       figures.currentRound = round
       for (index, scope) in scopes.enumerated() {

@@ -5,14 +5,10 @@ internal import Foundation
 
 /// Measures reads of equal files that are served and stored by different processes. The clients alternate.
 struct ReadRoutesBench: Sendable {
+  let setup: BenchSetup
   let scale: Scale
-  let roundCount: Int
   let memberCount: Int
   let searchDelegationDepth: Int
-  /// On the disk to be measured; must not exist.
-  let localDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
 
   static let full = Scale(
     loadMilliseconds: 200, transferByteCount: 64 << 20, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
@@ -26,13 +22,13 @@ struct ReadRoutesBench: Sendable {
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.roundCount, comparisons: [], runResults: record)
+    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: [], runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
     var domain = try BenchDomain(
-      2 * self.memberCount + self.searchDelegationDepth, node: self.btnodePath, tool: self.btrpcPath,
-      directory: self.localDirectory)
+      2 * self.memberCount + self.searchDelegationDepth, node: self.setup.btnodePath, tool: self.setup.btrpcPath,
+      directory: self.setup.domainDirectory)
     try await record.attempt("reads", log: domain.log) { try await self.measure(&domain, &$0) }
     try await record.attempt("end of the processes", log: domain.log) { _ in try await domain.stop() }
   }
@@ -49,9 +45,9 @@ struct ReadRoutesBench: Sendable {
           .writeLargeFile(to: "\(directory)/large")
       }
     }
-    for round in 1...self.roundCount {
+    for round in 1...self.setup.runCount {
       try Task.checkCancellation()
-      Self.printProgress("reads, round \(round) of \(self.roundCount)")
+      BTBench.printProgress("reads, round \(round) of \(self.setup.runCount)")
       record.figures.currentRound = round
       try await record.attempt("round \(round), reads", log: domain.log) { [domain] record in
         try await self.measureReads(round, domain, &record.figures)
@@ -62,12 +58,8 @@ struct ReadRoutesBench: Sendable {
     }
     try await record.attempt("finds", log: domain.log) { record in
       try await ProcessSearchLoads(delegationDepth: self.searchDelegationDepth, loadDuration: self.scale.loadDuration)
-        .measure(&domain, rounds: self.roundCount, &record.figures)
+        .measure(&domain, rounds: self.setup.runCount, &record.figures)
     }
-  }
-
-  static func printProgress(_ text: String) {
-    FileHandle.standardError.write(Data("\(text)\n".utf8))
   }
 
   // MARK: Warm

@@ -18,8 +18,8 @@ struct ReadsCommand: AsyncParsableCommand {
   @Option(help: "The number of processes for the root directory, and for the delegated directory: 1 to 5.")
   var members = 1
 
-  @Option(help: "The number of rounds.")
-  var rounds: Int?
+  @OptionGroup
+  var repetition: RoundsOption
 
   @Option(help: "The number of nested delegations for measuring process searches: 1 to 8.")
   var depth: Int?
@@ -29,18 +29,14 @@ struct ReadsCommand: AsyncParsableCommand {
 
   func validate() throws {
     guard (1...5).contains(self.members) else { throw ValidationError("--members: 1 to 5") }
-    guard (1...100).contains(self.rounds ?? 1) else { throw ValidationError("--rounds: 1 to 100") }
     guard (1...8).contains(self.depth ?? 1) else { throw ValidationError("--depth: 1 to 8") }
   }
 
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.rounds, default: 15) { setup in
       let bench = ReadRoutesBench(
-        scale: self.common.quick ? ReadRoutesBench.quick : ReadRoutesBench.full,
-        roundCount: self.rounds ?? (self.common.quick ? 1 : 15),
-        memberCount: self.members, searchDelegationDepth: self.depth ?? (self.common.quick ? 2 : 4),
-        localDirectory: "\(directory)/domain",
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath)
+        setup: setup, scale: self.common.quick ? ReadRoutesBench.quick : ReadRoutesBench.full,
+        memberCount: self.members, searchDelegationDepth: self.depth ?? (self.common.quick ? 2 : 4))
       return await bench.run()
     }
   }

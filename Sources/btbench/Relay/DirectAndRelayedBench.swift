@@ -8,14 +8,10 @@ internal import Node
 /// Measures messages and reads with one process, over a direct connection and over a relay. Measures the same messages
 /// with other systems. The measurements alternate.
 struct DirectAndRelayedBench: Sendable {
+  let setup: BenchSetup
   let scale: Scale
-  let roundCount: Int
   /// Whether to measure files and the relay. Messages are always measured.
   let includesFilesAndRelay: Bool
-  /// On the disk to be measured; must not exist.
-  let directory: String
-  let btnodePath: String
-  let btrpcPath: String
   /// The path of this program.
   let btbenchPath: String
   /// The directory with NATS, Erlang and their load generators.
@@ -50,7 +46,7 @@ struct DirectAndRelayedBench: Sendable {
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
     return Report(
-      scale: self.scale, roundCount: self.roundCount, comparisons: Self.comparisonsWithMessagingSystems,
+      scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisonsWithMessagingSystems,
       runResults: record)
   }
 
@@ -58,7 +54,8 @@ struct DirectAndRelayedBench: Sendable {
     if self.includesFilesAndRelay {
       record.addNote("Client, relay and target share this machine's processors, so they compete for them.")
     }
-    var domain = try BenchDomain(2, node: self.btnodePath, tool: self.btrpcPath, directory: self.directory)
+    var domain = try BenchDomain(
+      2, node: self.setup.btnodePath, tool: self.setup.btrpcPath, directory: self.setup.domainDirectory)
     try await record.attempt("relay", log: domain.log) { try await self.measure(&domain, &$0) }
     try await record.attempt("end of the processes", log: domain.log) { _ in try await domain.stop() }
   }
@@ -86,18 +83,18 @@ struct DirectAndRelayedBench: Sendable {
         .writeLargeFile(to: "\(Self.delegatedDirectory)/large")
     }
     var peers = ReferenceMessagingSystems(
-      programs: self.referenceSystemsDirectory, directory: "\(self.directory)/peers")
+      programs: self.referenceSystemsDirectory, directory: "\(self.setup.domainDirectory)/peers")
     defer { peers.stop() }
     let pids = [echo.pid, domain.memoryByDirectory[Self.delegatedDirectory]?.pid].compactMap { $0 }
     let log = domain.log
-    for round in 1...self.roundCount {
+    for round in 1...self.setup.runCount {
       try Task.checkCancellation()
-      ReadRoutesBench.printProgress("relay, round \(round) of \(self.roundCount)")
+      BTBench.printProgress("relay, round \(round) of \(self.setup.runCount)")
       record.figures.currentRound = round
       try await self.measureWithReferenceSystems(&peers, "", log: log, &record) { record in
         var rates: [Bool: Double] = [:]
         let kinds = self.includesFilesAndRelay ? [false, true] : [false]
-        for isRelayed in round.isMultiple(of: 2) ? kinds.reversed() : kinds {
+        for isRelayed in kinds.alternated(inRun: round) {
           let name = isRelayed ? "relayed" : "direct"
           try await withClient(isRelayed ? relayed : direct) { client in
             try await Self.requireConnectionKind(isRelayed ? .relayed : .dialled, client)

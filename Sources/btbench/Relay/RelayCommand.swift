@@ -16,8 +16,8 @@ struct RelayCommand: AsyncParsableCommand {
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(help: "The number of rounds.")
-  var rounds: Int?
+  @OptionGroup
+  var repetition: RoundsOption
 
   @Flag(help: "Measure only messages over a direct connection.")
   var onlyMessages = false
@@ -28,18 +28,11 @@ struct RelayCommand: AsyncParsableCommand {
   @OptionGroup
   var common: NodeOptions
 
-  func validate() throws {
-    guard (1...100).contains(self.rounds ?? 1) else { throw ValidationError("--rounds: 1 to 100") }
-  }
-
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.rounds, default: 7) { setup in
       let bench = DirectAndRelayedBench(
-        scale: self.common.quick ? DirectAndRelayedBench.quick : DirectAndRelayedBench.full,
-        roundCount: self.rounds ?? (self.common.quick ? 1 : 7),
-        includesFilesAndRelay: !self.onlyMessages,
-        directory: "\(directory)/domain", btnodePath: self.common.btnodePath,
-        btrpcPath: self.common.btrpcPath, btbenchPath: "\(BTBench.programDirectory)/btbench",
+        setup: setup, scale: self.common.quick ? DirectAndRelayedBench.quick : DirectAndRelayedBench.full,
+        includesFilesAndRelay: !self.onlyMessages, btbenchPath: "\(BTBench.programDirectory)/btbench",
         referenceSystemsDirectory: self.peers
       )
       return await bench.run()

@@ -5,7 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 
 /// The parts of the safeguards benchmark that can run on their own.
-enum SafeguardPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
+enum SafeguardPhase: String, BenchPart {
   /// Replacing files, with and without former versions.
   case versions
   /// Creating files, with and without a limit on space.
@@ -16,14 +16,10 @@ enum SafeguardPhase: String, CaseIterable, Sendable, ExpressibleByArgument {
 
 /// Measures former versions, limits on space and `btrpc backup get`, in a cluster of three processes.
 struct SafeguardsBench: Sendable {
+  let setup: BenchSetup
   let phases: [SafeguardPhase]
   /// `transferByteCount` is the size of the backup.
   let scale: Scale
-  let runCount: Int
-  /// An existing directory, which the caller must remove.
-  let workDirectory: String
-  let btnodePath: String
-  let btrpcPath: String
 
   static let full = Scale(
     loadMilliseconds: 0, transferByteCount: 5 << 30, fileCount: 1_000, readInodeCount: 0, syncedByteCount: 0)
@@ -40,21 +36,19 @@ struct SafeguardsBench: Sendable {
 
   func run() async -> Report {
     let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.runCount, comparisons: Self.comparisons, runResults: record)
+    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
   }
 
   private func run(_ record: inout RunResults) async throws {
-    let site = try BlocktreeCluster(
-      3, node: self.btnodePath, tool: self.btrpcPath, directory: "\(self.workDirectory)/domain")
-    let hasStarted = try await record.attempt("start of the processes", log: site.log) { _ in
-      try await site.start()
-      try await site.btrpc("cluster", "raise-format")
-    }
-    guard hasStarted else { return }
+    try await self.setup.withCluster(
+      &record, prepare: { site, _ in try await site.raiseFormat() }, measure: self.measurePhases)
+  }
+
+  private func measurePhases(_ site: BlocktreeCluster, _ record: inout RunResults) async throws {
     // The configuration of `btrpc put`.
     let configuration = ClientConfiguration(keepsReplacedFiles: true)
     for phase in self.phases {
-      FileHandle.standardError.write(Data("\(phase)\n".utf8))
+      BTBench.printProgress("\(phase)")
       try await record.attempt("\(phase)", log: site.log) { record in
         try await withClient(Profile(contentsOf: site.ownerProfile), configuration: configuration) { client in
           let files = FileLoads(client: client, directory: BlocktreeCluster.testDirectory, scale: self.scale)
@@ -62,18 +56,16 @@ struct SafeguardsBench: Sendable {
         }
       }
     }
-    try await record.attempt("end of the processes", log: site.log) { _ in try await site.stop() }
   }
 
   private func measure(
     _ phase: SafeguardPhase, _ files: FileLoads, _ site: BlocktreeCluster, _ figures: inout Figures
   ) async throws {
-    let backup = BackupLoad(files: files, site: site, workDirectory: self.workDirectory)
+    let backup = BackupLoad(files: files, site: site, workDirectory: self.setup.workDirectory)
     if phase == .backup { try await backup.makeBackup() }
-    for run in 1...self.runCount {
+    for run in 1...self.setup.runCount {
       figures.currentRound = run
-      // Alternate the order, so that neither load always comes first.
-      let order = run.isMultiple(of: 2) ? [true, false] : [false, true]
+      let order = [false, true].alternated(inRun: run)
       let loads = SafeguardLoads(files: files, site: site)
       switch phase {
       case .versions:

@@ -13,29 +13,20 @@ struct SafeguardsCommand: AsyncParsableCommand {
       If a phase fails, the other phases are still measured, and the exit status is 1.
       """)
 
-  @Option(
-    help: ArgumentHelp(
-      "Run only this phase; may be repeated: \(SafeguardPhase.allCases.map(\.rawValue).joined(separator: ", ")).",
-      valueName: "name"))
+  @Option(help: SafeguardPhase.optionHelp())
   var only: [SafeguardPhase] = []
 
-  @Option(help: "The number of runs.")
-  var runs: Int?
+  @OptionGroup
+  var repetition: RunsOption
 
   @OptionGroup
   var common: NodeOptions
 
-  func validate() throws {
-    guard (1...100).contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
-  }
-
   func run() async throws {
-    try await self.common.measureAndPrint { directory in
+    try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 7) { setup in
       let bench = SafeguardsBench(
-        phases: SafeguardPhase.allCases.filter { self.only.isEmpty || self.only.contains($0) },
-        scale: self.common.quick ? SafeguardsBench.quick : SafeguardsBench.full,
-        runCount: self.runs ?? (self.common.quick ? 1 : 7), workDirectory: directory,
-        btnodePath: self.common.btnodePath, btrpcPath: self.common.btrpcPath)
+        setup: setup, phases: SafeguardPhase.selected(by: self.only),
+        scale: self.common.quick ? SafeguardsBench.quick : SafeguardsBench.full)
       return await bench.run()
     }
   }
