@@ -111,7 +111,7 @@ let package = Package(
     // Simulates a domain of many processes in virtual time, for tests of discovery and for the benchmark.
     module("DiscoverySimulation", ["Routes", "Trust"], path: "Tests/DiscoverySimulation"),
     tests("DiscoverySimulationTests", ["DiscoverySimulation", "Routes", "TestSupport"]),
-    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .protobuf]),
+    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
     module("Replication", ["Raft", "SectorStore"]),
     tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "TestSupport"]),
     module(

@@ -118,14 +118,21 @@ enum DirectoryEntries: Sendable {
     }
   }
 
-  /// The most nodes of a tree to cache. They take a few megabytes.
-  private static let cachedNodesMax = 512
+  /// The most memory for the cached nodes of a tree, in bytes.
+  private static let cachedNodesByteCountMax = 4 << 20
+  /// The most nodes of the integrity tree to cache for a large directory, of 4 KiB each. With sectors of that size, a
+  /// million names have about 500.
+  fileprivate static let cachedIntegrityNodesMax = 1_024
 
-  /// Removes leaves from memory when there are many, so that a large directory needs no more memory than a small one.
-  mutating func trim() {
-    guard case .tree(var tree) = self, tree.loadedNodeCount > Self.cachedNodesMax else { return }
-    tree.evictLeaves()
+  /// Removes nodes from memory when there are many, so that a large directory needs no more memory than a small one.
+  ///
+  /// - Parameter integrity: the integrity tree of this directory.
+  mutating func trim(with integrity: inout IntegrityTree) {
+    // In format 1, all entries are in memory, and no sector is read again.
+    guard case .tree(var tree) = self else { return integrity.forgetUnchangedNodes() }
+    tree.evictNodes(ifAbove: Self.cachedNodesByteCountMax)
     self = .tree(tree)
+    if integrity.loadedNodeCount > Self.cachedIntegrityNodesMax { integrity.forgetUnchangedNodes() }
   }
 }
 
@@ -175,7 +182,7 @@ extension Filesystem {
   ///
   /// - Parameters:
   ///   - known: the stored version of the directory. Loaded nodes of its integrity tree are added.
-  ///   - body: the operation. It runs again after each load, so it must change nothing but the tree.
+  ///   - body: the operation. It runs again after each load, so it must be safe to repeat.
   /// - Throws: a conflict if the version is no longer stored.
   func withSectors<Value>(
     of state: InodeState, _ known: inout InodeState.VerifiedVersion, in tree: inout DirectoryTree,
@@ -304,14 +311,10 @@ extension Filesystem {
   private func remember(_ tree: DirectoryTree, of state: InodeState, _ known: InodeState.VerifiedVersion) {
     var known = known
     var entries = DirectoryEntries.tree(tree)
-    entries.trim()
+    entries.trim(with: &known.tree)
     known.directory = entries
-    if known.tree.loadedNodeCount > Self.cachedIntegrityNodesMax { known.tree.forgetUnchangedNodes() }
     self.inodes.remember(known, of: state)
   }
-
-  /// The most nodes of the integrity tree to cache for a large directory, of 4 KiB each.
-  private static let cachedIntegrityNodesMax = 512
 
   /// The newest version of a directory, and its entry with this name, if it exists; nil when the directory was removed.
   func newestEntry(
@@ -352,7 +355,7 @@ extension Filesystem {
             throw .dataLoss(state.fileID, .entries)
           }
         }
-        if known.tree.loadedNodeCount > Self.cachedIntegrityNodesMax { known.tree.forgetUnchangedNodes() }
+        if known.tree.loadedNodeCount > DirectoryEntries.cachedIntegrityNodesMax { known.tree.forgetUnchangedNodes() }
       }
       return found
     }
@@ -393,8 +396,9 @@ extension Filesystem {
       let pin = try await self.pinFileIfSupported(state.fileID, version: known.record.version)
       defer { withExtendedLifetime(pin) {} }
       var known = known
-      let page = try await self.withSectors(of: state, &known, in: &tree) { tree throws(DirectoryTreeError) in
-        try tree.page(from: start, count: count, where: isWanted)
+      var page = DirectoryTree.Page(from: start, count: count)
+      try await self.withSectors(of: state, &known, in: &tree) { tree throws(DirectoryTreeError) in
+        try tree.fill(&page, where: isWanted)
       }
       self.remember(tree, of: state, known)
       return (page.entries, page.next.map { .hash($0) })

@@ -426,8 +426,7 @@ struct Edit: Sendable {
       draft.content = change.content
       draft.blocks = change.blocks
       self.put(draft)
-      change.tree.forgetUnchangedNodes()
-      directory.entries.trim()
+      directory.entries.trim(with: &change.tree)
       directories.append((directory.state, change.tree, directory.entries))
     }
     return directories

@@ -210,7 +210,8 @@ extension Filesystem {
 
   package static func randomContentID() -> [UInt8] {
     var generator = SystemRandomNumberGenerator()
-    return (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
+    // Each call of the generator is a system call.
+    return withUnsafeBytes(of: (generator.next(), generator.next()) as (UInt64, UInt64), Array.init)
   }
 }
 

@@ -56,12 +56,20 @@ package enum DirectorySector {
 
   /// An upper bound for the bytes of an entry, including its tag and length.
   package static func byteCountMax(of entry: DirectoryEntry) -> Int {
+    Self.byteCountMax(
+      nameByteCount: entry.name.bytes.count, hasKey: entry.key != nil, safeInDirectoryEpoch: entry.safeInDirectoryEpoch,
+      isMarkedCompromised: entry.isMarkedCompromised, hasNextKey: entry.nextKey != nil)
+  }
+
+  static func byteCountMax(
+    nameByteCount: Int, hasKey: Bool, safeInDirectoryEpoch: UInt32, isMarkedCompromised: Bool, hasNextKey: Bool
+  ) -> Int {
     // name (3 + 255), file id (2 + 22), type (2), key (34), epoch (6), entry tag and length (3).
-    var byteCount = entry.name.bytes.count + 3 + 24 + 2 + (entry.key == nil ? 0 : 40) + 4
-    if entry.safeInDirectoryEpoch > 1 { byteCount += 6 }
-    if entry.isMarkedCompromised { byteCount += 2 }
+    var byteCount = nameByteCount + 3 + 24 + 2 + (hasKey ? 40 : 0) + 4
+    if safeInDirectoryEpoch > 1 { byteCount += 6 }
+    if isMarkedCompromised { byteCount += 2 }
     // The epoch of the next key is not stored: it is always the one after the present key's.
-    if entry.nextKey != nil { byteCount += 34 }
+    if hasNextKey { byteCount += 34 }
     return byteCount
   }
 

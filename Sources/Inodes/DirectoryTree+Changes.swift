@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import HashTreeCollections
 package import Trust
 
 extension DirectoryTree {
@@ -43,13 +44,12 @@ extension DirectoryTree {
     self.sectorSize - DirectorySector.headerByteCount - (sector == 0 ? Self.headerByteCountMax : 0)
   }
 
-  private static func byteCount(_ entries: [HashedEntry]) -> Int { entries.reduce(0) { $0 + $1.byteCount } }
   /// 12 bytes for each child, and at most 5 for the tag and the length of the field.
   private static func byteCount(_ children: [Child]) -> Int { children.count * 12 + 5 }
 
   private static func byteCount(_ node: Node) -> Int {
     switch node {
-    case .leaf(let entries): self.byteCount(entries)
+    case .leaf(let leaf): leaf.byteCountMax
     case .inner(let children): self.byteCount(children)
     }
   }
@@ -66,21 +66,18 @@ extension DirectoryTree {
   @discardableResult
   mutating func put(_ new: HashedEntry) throws(DirectoryTreeError) -> DirectoryEntry? {
     let path = try self.leafPath(for: new.hash)
-    guard case .leaf(var entries) = try self.node(path.leaf) else { throw .malformed }
-    var replaced: DirectoryEntry?
-    let index = entries.firstIndex { !$0.precedes(new) } ?? entries.count
-    if index < entries.count, entries[index].entry.name == new.entry.name {
-      replaced = entries.remove(at: index).entry
-    }
-    entries.insert(new, at: index)
-    guard Self.byteCount(entries) > self.capacity(path.leaf) else {
-      self.set(path.leaf, .leaf(entries))
+    var leaf = try self.leaf(path.leaf)
+    let (index, exists) = try leaf.find(new.entry.name, hash: new.hash)
+    let replaced = exists ? try leaf.remove(at: index) : nil
+    try leaf.insert(new.entry, hash: new.hash, at: index)
+    guard leaf.byteCountMax > self.capacity(path.leaf) else {
+      self.set(path.leaf, .leaf(leaf))
       return replaced
     }
-    guard let splitIndex = self.splitIndex(of: entries, isAppended: index == entries.count - 1) else { throw .full }
-    self.split(
-      path.leaf, below: path.steps[...], into: .leaf(Array(entries[..<splitIndex])),
-      .leaf(Array(entries[splitIndex...])), at: entries[splitIndex].hash)
+    guard let splitIndex = self.splitIndex(of: leaf, isAppended: index == leaf.slots.count - 1) else { throw .full }
+    let start = leaf.slots[splitIndex].hash
+    let second = leaf.split(at: splitIndex)
+    self.split(path.leaf, below: path.steps[...], into: .leaf(leaf), .leaf(second), at: start)
     return replaced
   }
 
@@ -88,16 +85,16 @@ extension DirectoryTree {
   ///
   /// - Parameter isAppended: whether the new entry is the last one. Then more entries will probably follow in the same
   ///   order, as in a conversion, so leave the first part nearly full.
-  private func splitIndex(of entries: [HashedEntry], isAppended: Bool) -> Int? {
+  private func splitIndex(of leaf: DirectoryLeaf, isAppended: Bool) -> Int? {
     // A part can be larger than the root's capacity: if the root is split, both parts move to other sectors.
     let capacity = self.capacity(1)
-    let total = Self.byteCount(entries)
+    let (slots, total) = (leaf.slots, leaf.byteCountMax)
     let wanted = isAppended ? min(total, capacity) * 7 / 8 : total / 2
     var best: (index: Int, distance: Int)?
     var before = 0
-    for index in entries.indices.dropFirst() {
-      before += entries[index - 1].byteCount
-      guard entries[index - 1].hash != entries[index].hash, before <= capacity, total - before <= capacity else {
+    for index in slots.indices.dropFirst() {
+      before += slots[index - 1].byteCountMax
+      guard slots[index - 1].hash != slots[index].hash, before <= capacity, total - before <= capacity else {
         continue
       }
       let distance = abs(before - wanted)
@@ -150,10 +147,11 @@ extension DirectoryTree {
   private mutating func removeInPlace(_ name: PathComponent) throws(DirectoryTreeError) {
     let hash = self.hash(of: name)
     let path = try self.leafPath(for: hash)
-    guard case .leaf(var entries) = try self.node(path.leaf) else { throw .malformed }
-    if let index = entries.firstIndex(where: { $0.hash == hash && $0.entry.name == name }) {
-      self.countSubdirectory(entries.remove(at: index).entry, by: -1)
-      self.set(path.leaf, .leaf(entries))
+    var leaf = try self.leaf(path.leaf)
+    let (index, exists) = try leaf.find(name, hash: hash)
+    if exists {
+      self.countSubdirectory(try leaf.remove(at: index), by: -1)
+      self.set(path.leaf, .leaf(leaf))
       var free: [Int] = []
       try self.mergeIfSmall(path.leaf, below: path.steps[...], &free)
       return try self.fillFreeSectors(free)
@@ -175,12 +173,12 @@ extension DirectoryTree {
     let node = try self.node(sector)
     let capacity = self.capacity(1)
     guard Self.byteCount(node) < capacity / 4, case .inner(var children) = try self.node(parent.sector) else { return }
-    if case .leaf(let entries) = node, entries.isEmpty {
+    if case .leaf(let leaf) = node, leaf.isEmpty {
       // Remove the empty leaf from its parent. A neighbour then covers its hashes. If the parent has no other child,
       // the parent becomes an empty leaf, and is removed in the same way.
       children.remove(at: parent.child)
       free.append(sector)
-      self.set(parent.sector, children.isEmpty ? .leaf([]) : .inner(children))
+      self.set(parent.sector, children.isEmpty ? .leaf(DirectoryLeaf()) : .inner(children))
     } else if children.count > 1 {
       let first = min(parent.child, children.count - 2)
       let merged = Self.merge(
@@ -198,7 +196,9 @@ extension DirectoryTree {
   /// The content of two neighbours in one node; nil if they are on different levels.
   private static func merge(_ first: Node, _ second: Node, at start: UInt64) -> Node? {
     switch (first, second) {
-    case (.leaf(let first), .leaf(let second)): return .leaf(first + second)
+    case (.leaf(var first), .leaf(let second)):
+      first.append(second)
+      return .leaf(first)
     case (.inner(let first), .inner(var second)):
       // The start of a node's first child is ignored, and can be outdated. This child is no longer the first one.
       second[0].start = start
@@ -237,7 +237,7 @@ extension DirectoryTree {
     let node = try self.node(last)
     let hash: UInt64? =
       switch node {
-      case .leaf(let entries): entries.first?.hash
+      case .leaf(let leaf): leaf.slots.first?.hash
       case .inner(let children): children.first?.start
       }
     guard let hash else { throw .malformed }

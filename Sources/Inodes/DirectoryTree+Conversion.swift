@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Crypto
+internal import HashTreeCollections
 internal import Trust
 
 // A directory of format 1 can be too large to be converted in one commit. So each later commit that changes the
@@ -22,9 +22,8 @@ extension DirectoryTree {
   ) {
     self.sectorSize = sectorSize
     self.sectorCount = sectors.count + 1
-    self.header = Header(
-      hashKey: SymmetricKey(data: hashKey), spareCount: sectors.count, unsortedStart: 0)
-    self.nodes = [0: .leaf([])]
+    self.header = Header(hashKey: NameHashKey(hashKey), spareCount: sectors.count, unsortedStart: 0)
+    self.nodes = [0: .leaf(DirectoryLeaf())]
     self.untrashedSubdirectoryCount = 0
     var unsorted: [UnsortedEntry] = []
     for (sector, entries) in sectors.enumerated() {

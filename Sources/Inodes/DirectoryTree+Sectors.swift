@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Crypto
 internal import Foundation
+internal import HashTreeCollections
 internal import SwiftProtobuf
 
 extension DirectoryTree {
@@ -17,20 +17,19 @@ extension DirectoryTree {
   ) throws(DirectoryTreeError) {
     let message = try Self.message(root)
     let header = message.header
-    guard header.hashKey.count == Self.hashKeyByteCount, header.spareCount < sectorCount,
+    guard header.hashKey.count == NameHashKey.byteCount, header.spareCount < sectorCount,
       header.hasUnsortedFrom ? header.spareCount > 0 && header.unsortedFrom < Self.hashUpperBound : true
     else { throw .malformed }
     self.sectorSize = sectorSize
     self.sectorCount = sectorCount
     self.untrashedSubdirectoryCount = subdirectoryCount
     self.header = Header(
-      hashKey: SymmetricKey(data: header.hashKey), spareCount: Int(header.spareCount),
+      hashKey: NameHashKey(Array(header.hashKey)), spareCount: Int(header.spareCount),
       unsortedStart: header.hasUnsortedFrom ? header.unsortedFrom : nil)
     self.nodes = [:]
     self.nodes[0] = try self.node(message)
   }
 
-  static let hashKeyByteCount = 32
   private static let childByteCount = 12
 
   /// Adds decrypted sectors that an operation needs; see ``DirectoryTreeError/missing(_:)``.
@@ -42,7 +41,7 @@ extension DirectoryTree {
     for (number, start) in stride(from: 0, to: bytes.count, by: self.sectorSize).enumerated() {
       let (sector, part) = (first + number, bytes[start..<min(start + self.sectorSize, bytes.count)])
       if sector > self.header.spareCount {
-        if self.nodes[sector] == nil { self.nodes[sector] = try self.node(Self.message(part)) }
+        if self.nodes[sector] == nil { self.nodes[sector] = try self.node(stored: part) }
       } else if sector > 0, self.unsorted == nil {
         self.loadedUnsortedSectors[sector] = try self.unsortedEntries(part)
       }
@@ -79,24 +78,29 @@ extension DirectoryTree {
         return try DirectorySector.encode(entries, sectorSize: self.sectorSize)
       }
       var message = Blocktree_V1_DirectoryTreeSector()
+      var entries: [UInt8] = []
       switch self.nodes[sector] {
-      case .leaf(let entries)?: message.entries = entries.map { DirectorySector.message($0.entry) }
+      case .leaf(let leaf)?: entries = leaf.bytes
       case .inner(let children)?:
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(children.count * Self.childByteCount)
-        for child in children {
-          withUnsafeBytes(of: child.start.bigEndian) { bytes.append(contentsOf: $0) }
-          withUnsafeBytes(of: UInt32(child.sector).bigEndian) { bytes.append(contentsOf: $0) }
+        var bytes = [UInt8](repeating: 0, count: children.count * Self.childByteCount)
+        bytes.withUnsafeMutableBytes { bytes in
+          for (index, child) in children.enumerated() {
+            let offset = index * Self.childByteCount
+            bytes.storeBytes(of: child.start.bigEndian, toByteOffset: offset, as: UInt64.self)
+            bytes.storeBytes(of: UInt32(child.sector).bigEndian, toByteOffset: offset + 8, as: UInt32.self)
+          }
         }
         message.children = Data(bytes)
       case nil: throw DirectoryTreeError.malformed
       }
       if sector == 0 {
-        message.header.hashKey = self.header.hashKey.withUnsafeBytes { Data($0) }
+        message.header.hashKey = Data(self.header.hashKey.bytes)
         message.header.spareCount = UInt32(self.header.spareCount)
         if let start = self.header.unsortedStart { message.header.unsortedFrom = start }
       }
-      return try DirectorySector.padded(try message.serializedBytes(), sectorSize: self.sectorSize)
+      // The entries are the first field of the message.
+      let rest: [UInt8] = try message.serializedBytes()
+      return try DirectorySector.padded(entries + rest, sectorSize: self.sectorSize)
     } catch {
       throw .malformed
     }
@@ -123,11 +127,20 @@ extension DirectoryTree {
     return entries
   }
 
+  private func node(stored sector: ArraySlice<UInt8>) throws(DirectoryTreeError) -> Node {
+    if let body = try? DirectorySector.body(sector), let leaf = DirectoryLeaf(bytes: body, hashKey: self.header.hashKey)
+    {
+      return .leaf(leaf)
+    }
+    // This is an inner node, a leaf with an unusual encoding, or damage.
+    return try self.node(Self.message(sector))
+  }
+
   private func node(_ message: Blocktree_V1_DirectoryTreeSector) throws(DirectoryTreeError) -> Node {
     if message.children.isEmpty {
-      let entries = try Self.entries(message).map { self.hashed($0) }
-      guard zip(entries, entries.dropFirst()).allSatisfy({ $0.precedes($1) }) else { throw .malformed }
-      return .leaf(entries)
+      let bytes = try DirectoryLeaf.encode(Self.entries(message))
+      guard let leaf = DirectoryLeaf(bytes: bytes, hashKey: self.header.hashKey) else { throw .malformed }
+      return .leaf(leaf)
     }
     let bytes = Array(message.children)
     guard message.entries.isEmpty, bytes.count.isMultiple(of: Self.childByteCount) else { throw .malformed }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Crypto
-internal import Foundation
+internal import HashTreeCollections
 package import Trust
 
 /// Reasons why an operation on a ``DirectoryTree`` did nothing.
@@ -33,7 +32,7 @@ package struct DirectoryTree: Sendable {
   /// All hashes are lower than this number, because they have 63 bits.
   package static let hashUpperBound: UInt64 = 1 << 63
 
-  /// An entry in a leaf.
+  /// A decoded entry and the hash of its name.
   struct HashedEntry: Sendable {
     let hash: UInt64
     let entry: DirectoryEntry
@@ -52,14 +51,14 @@ package struct DirectoryTree: Sendable {
   }
 
   enum Node: Sendable {
-    /// Sorted by ``HashedEntry/precedes(_:)``. Empty only if the leaf is the root.
-    case leaf([HashedEntry])
+    /// Empty only if the leaf is the root.
+    case leaf(DirectoryLeaf)
     /// Sorted by `start`. Never empty.
     case inner([Child])
   }
 
   struct Header: Sendable {
-    var hashKey: SymmetricKey
+    var hashKey: NameHashKey
     /// Number of spare sectors, which follow sector 0 and are not nodes.
     var spareCount: Int
     /// The next hash to convert; nil if no conversion is running. Entries with lower hashes are in the tree, and the
@@ -76,8 +75,9 @@ package struct DirectoryTree: Sendable {
 
   let sectorSize: Int
   var header: Header
-  /// The loaded nodes, by sector. Always includes the root.
-  var nodes: [Int: Node]
+  /// The loaded nodes, by sector. Always includes the root. Most operations change a copy of the tree, and a
+  /// `Dictionary` would copy all nodes each time.
+  var nodes: TreeDictionary<Int, Node>
   /// The entries that were not converted yet, sorted by descending hash. Nil until all spare sectors are loaded.
   var unsorted: [UnsortedEntry]?
   /// The entries in the spare sectors that are loaded, until all of them are, and `unsorted` replaces this.
@@ -92,10 +92,7 @@ package struct DirectoryTree: Sendable {
   static let depthMax = 12
 
   /// The hash of a name.
-  package func hash(of name: PathComponent) -> UInt64 {
-    let code = HMAC<SHA256>.authenticationCode(for: name.bytes, using: self.header.hashKey)
-    return code.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } >> 1
-  }
+  package func hash(of name: PathComponent) -> UInt64 { self.header.hashKey.hash(of: name.bytes[...]) }
 
   func hashed(_ entry: DirectoryEntry) -> HashedEntry {
     HashedEntry(
@@ -104,23 +101,18 @@ package struct DirectoryTree: Sendable {
 
   /// Whether the directory has no entries.
   package var isEmpty: Bool {
-    guard self.header.unsortedStart == nil, case .leaf(let entries)? = self.nodes[0] else { return false }
-    return entries.isEmpty
+    guard self.header.unsortedStart == nil, case .leaf(let leaf)? = self.nodes[0] else { return false }
+    return leaf.isEmpty
   }
 
   /// Whether any sector must be stored.
   package var isChanged: Bool { !self.changedSectors.isEmpty }
 
   /// Estimated memory use, in bytes.
-  package var memoryByteCount: Int {
-    let counts = self.nodes.values.reduce(0) { sum, node in
-      switch node {
-      case .leaf(let entries): sum + 64 + entries.count * 400
-      case .inner(let children): sum + 64 + children.count * 16
-      }
-    }
-    return counts + (self.unsorted?.count ?? 0) * 400
-  }
+  package var memoryByteCount: Int { self.nodesByteCount + (self.unsorted?.count ?? 0) * 400 }
+
+  /// A node needs at most a sector for its bytes, and usually less than that for finding its entries.
+  private var nodesByteCount: Int { self.nodes.count * 2 * self.sectorSize }
 
   /// Number of nodes in memory.
   package var loadedNodeCount: Int { self.nodes.count }
@@ -131,12 +123,16 @@ package struct DirectoryTree: Sendable {
       && (self.header.unsortedStart == nil || self.unsorted != nil)
   }
 
-  /// Removes all unchanged leaves from memory, except the root. Operations load them again when they need them.
-  package mutating func evictLeaves() {
+  /// Removes unchanged nodes from memory if all nodes together need more bytes than this. Operations load them again
+  /// when they need them. Keeps the root, and the other inner nodes if they need at most half of the bytes.
+  package mutating func evictNodes(ifAbove byteCountMax: Int) {
+    guard self.nodesByteCount > byteCountMax else { return }
+    let required = self.changedSectors.union([0])
     self.nodes = self.nodes.filter { sector, node in
       if case .inner = node { return true }
-      return sector == 0 || self.changedSectors.contains(sector)
+      return required.contains(sector)
     }
+    if self.nodesByteCount > byteCountMax / 2 { self.nodes = self.nodes.filter { required.contains($0.key) } }
   }
 
   // MARK: Searching
@@ -144,8 +140,9 @@ package struct DirectoryTree: Sendable {
   /// The entry with this name; nil if it does not exist.
   package func entry(_ name: PathComponent) throws(DirectoryTreeError) -> DirectoryEntry? {
     let hash = self.hash(of: name)
-    guard case .leaf(let entries) = try self.node(try self.leafPath(for: hash).leaf) else { throw .malformed }
-    if let found = entries.first(where: { $0.hash == hash && $0.entry.name == name }) { return found.entry }
+    let leaf = try self.leaf(try self.leafPath(for: hash).leaf)
+    let (index, exists) = try leaf.find(name, hash: hash)
+    if exists { return try leaf.entry(at: index) }
     guard let start = self.header.unsortedStart, hash >= start else { return nil }
     try self.requireUnsortedLoaded()
     return self.unsortedIndex(of: hash, name).flatMap { self.unsorted?[$0].hashed.entry }
@@ -159,7 +156,10 @@ package struct DirectoryTree: Sendable {
 
   private func loadedEntries(where isWanted: (DirectoryEntry) -> Bool) -> [DirectoryEntry] {
     var found = (self.unsorted ?? []).map(\.hashed.entry).filter(isWanted)
-    for case .leaf(let entries) in self.nodes.values { found += entries.map(\.entry).filter(isWanted) }
+    for case .leaf(let leaf) in self.nodes.values {
+      // The entries were checked when the leaf was loaded, so decoding does not fail.
+      found += leaf.slots.indices.compactMap { try? leaf.entry(at: $0) }.filter(isWanted)
+    }
     return found
   }
 
@@ -168,6 +168,12 @@ package struct DirectoryTree: Sendable {
     if let node = self.nodes[sector] { return node }
     guard sector > self.header.spareCount, sector < self.sectorCount else { throw .malformed }
     throw .missing(sector..<sector + 1)
+  }
+
+  /// The leaf in a sector. Throws `missing` if it is not loaded.
+  func leaf(_ sector: Int) throws(DirectoryTreeError) -> DirectoryLeaf {
+    guard case .leaf(let leaf) = try self.node(sector) else { throw .malformed }
+    return leaf
   }
 
   /// A node on the path to a leaf, and the index of the next node among its children.
@@ -205,41 +211,5 @@ package struct DirectoryTree: Sendable {
       if children[middle].start <= hash { low = middle } else { high = middle }
     }
     return low
-  }
-
-  // MARK: Listing
-
-  /// The most leaves that one page of a listing reads.
-  private static let leavesPerPageMax = 64
-
-  /// Returns one page of a listing in the order of the hashes, and the hash at which the next page starts; nil after
-  /// the last page. Returns about `count` entries: more if several have the same hash, and fewer or none if most names
-  /// are not wanted.
-  package func page(
-    from start: UInt64, count: Int, where isWanted: (PathComponent) -> Bool = { _ in true }
-  ) throws(DirectoryTreeError) -> (entries: [DirectoryEntry], next: UInt64?) {
-    var listed: [DirectoryEntry] = []
-    var last: UInt64?
-    var position = start
-    for _ in 0..<Self.leavesPerPageMax {
-      let path = try self.leafPath(for: position)
-      guard case .leaf(let stored) = try self.node(path.leaf) else { throw .malformed }
-      var found = stored.filter { $0.hash >= position }
-      if let unsortedStart = self.header.unsortedStart, unsortedStart < path.end {
-        try self.requireUnsortedLoaded()
-        found += self.unsortedEntries(in: position..<max(position, path.end))
-        found.sort { $0.precedes($1) }
-      }
-      for entry in found where isWanted(entry.entry.name) {
-        if listed.count >= count, entry.hash != last { return (listed, entry.hash) }
-        listed.append(entry.entry)
-        last = entry.hash
-      }
-      guard path.end < Self.hashUpperBound else { return (listed, nil) }
-      // Without this check, a malformed tree could cause an endless listing.
-      guard path.end > position else { throw .malformed }
-      position = path.end
-    }
-    return (listed, position)
   }
 }

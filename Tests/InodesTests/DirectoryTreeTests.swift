@@ -116,9 +116,8 @@ private struct StoredDirectory {
     var listed: [DirectoryEntry] = []
     var position: UInt64? = 0
     while let start = position {
-      let page = try self.perform(&tree) { tree throws(DirectoryTreeError) in
-        try tree.page(from: start, count: pageSize)
-      }
+      var page = DirectoryTree.Page(from: start, count: pageSize)
+      try self.perform(&tree) { tree throws(DirectoryTreeError) in try tree.fill(&page) }
       try #require(page.next ?? .max > start)
       listed += page.entries
       position = page.next
@@ -191,7 +190,7 @@ struct DirectoryTreeTests {
       try directory.store(&tree)
       switch Int.random(in: 0..<4, using: &random) {
       case 0: tree = try directory.opened()
-      case 1: tree.evictLeaves()
+      case 1: tree.evictNodes(ifAbove: 8 * StoredDirectory.sectorSize)
       default: break
       }
       if round.isMultiple(of: 10) { try directory.verify(pageSize: Int.random(in: 1...500, using: &random)) }
@@ -219,7 +218,7 @@ struct DirectoryTreeTests {
       try directory.put(Self.entry("file-\(number)", number), in: &tree)
       guard number.isMultiple(of: 1_000) else { continue }
       try directory.store(&tree)
-      tree.evictLeaves()
+      tree.evictNodes(ifAbove: 100 * StoredDirectory.sectorSize)
     }
     try directory.store(&tree)
     // An entry has about 85 bytes, and sectors are more than half full on average.
@@ -232,6 +231,51 @@ struct DirectoryTreeTests {
       try directory.perform(&tree) { tree throws(DirectoryTreeError) in try tree.remove(name) }
       #expect(directory.readCount <= 6 && tree.loadedNodeCount <= 10)
     }
+  }
+
+  /// A stored directory with about ten names in each leaf.
+  private static func directoryOfLongNames(count: Int) throws -> StoredDirectory {
+    var directory = StoredDirectory()
+    var tree = try directory.convert([], hashKey: [UInt8](repeating: 5, count: 32))
+    try directory.arrange(&tree, byteCountMax: 1)
+    let padding = String(repeating: "x", count: 240)
+    for number in 0..<count { try directory.put(Self.entry("\(number)-\(padding)", number), in: &tree) }
+    try directory.store(&tree)
+    return directory
+  }
+
+  @Test("A page continues where a leaf was missing, and looks at each name once")
+  func pageContinues() throws {
+    var directory = try Self.directoryOfLongNames(count: 200)
+    var tree = try directory.opened()
+    var page = DirectoryTree.Page(from: 0, count: 1_000)
+    var lookCount = 0
+    try directory.perform(&tree) { tree throws(DirectoryTreeError) in
+      try tree.fill(&page) { _ in
+        lookCount += 1
+        return true
+      }
+    }
+    #expect(directory.readCount > 10)
+    #expect(page.entries.count == 200 && page.next == nil && lookCount == 200)
+  }
+
+  @Test("Leaves are evicted first, inner nodes only if they are many, and changed nodes never")
+  func eviction() throws {
+    var directory = try Self.directoryOfLongNames(count: 5_000)
+    var tree = try directory.opened()
+    for name in directory.names { _ = try directory.entry(name, in: &tree) }
+    let (nodeCount, byteCount) = (tree.loadedNodeCount, tree.memoryByteCount)
+    tree.evictNodes(ifAbove: byteCount)
+    #expect(tree.loadedNodeCount == nodeCount)
+    tree.evictNodes(ifAbove: byteCount - 1)
+    #expect(tree.loadedNodeCount > 1 && tree.loadedEntries.isEmpty)
+    tree.evictNodes(ifAbove: tree.memoryByteCount - 1)
+    #expect(tree.loadedNodeCount == 1)
+    try directory.put(Self.entry("new", 5_000), in: &tree)
+    tree.evictNodes(ifAbove: 0)
+    try directory.store(&tree)
+    try directory.verify(pageSize: 1_000)
   }
 
   @Test("A large directory is converted in steps, and is complete after each")

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trust
+
+/// A valid `StoredEntry` within the bytes of a leaf. Finding and checking one needs no allocations for most names.
+///
+/// Only the encoding that SwiftProtobuf writes is known here: the fields in the order of their numbers, and no unknown
+/// ones. Bytes that are accepted have the same meaning as for ``DirectorySector/entry(_:)``.
+struct EncodedEntry {
+  let name: Range<Int>
+  /// The index behind the last byte.
+  let end: Int
+  /// The same as ``DirectorySector/byteCountMax(of:)``.
+  let byteCountMax: Int
+  private let fileID: FileID
+  private let type: FileType
+  private let key: KeyFields?
+
+  private struct KeyFields {
+    let bytes: Range<Int>
+    let epoch: UInt32
+    let safeInDirectoryEpoch: UInt32
+    let isMarkedCompromised: Bool
+    let next: Range<Int>?
+  }
+
+  /// Reads one element of `DirectoryTreeSector.entries`, with its tag and length. Returns nil if the entry is invalid,
+  /// or has another encoding.
+  init?(in bytes: [UInt8], at start: Int) {
+    var sector = Fields(index: start, end: bytes.count)
+    guard let body = sector.range(1, in: bytes) else { return nil }
+    var fields = Fields(index: body.lowerBound, end: body.upperBound)
+    guard let name = fields.range(1, in: bytes), Self.isValidName(bytes[name]), let id = fields.range(2, in: bytes),
+      let fileID = Self.fileID(in: bytes, at: id), let number = fields.number(3, in: bytes),
+      let type = UInt8(exactly: number).flatMap({ FileType(rawValue: $0) })
+    else { return nil }
+    let key = fields.isAtEnd ? nil : Self.key(in: bytes, at: fields.index..<fields.end)
+    guard fields.isAtEnd || key != nil else { return nil }
+    self.name = name
+    self.end = body.upperBound
+    self.fileID = fileID
+    self.type = type
+    self.key = key
+    self.byteCountMax = DirectorySector.byteCountMax(
+      nameByteCount: name.count, hasKey: key != nil, safeInDirectoryEpoch: key?.safeInDirectoryEpoch ?? 1,
+      isMarkedCompromised: key?.isMarkedCompromised ?? false, hasNextKey: key?.next != nil)
+    // Numbers can be encoded with more bytes than they need. A leaf of such entries could outgrow its sector.
+    guard self.end - start <= self.byteCountMax else { return nil }
+  }
+
+  /// Decodes the entry from the bytes in which it was found.
+  func decoded(from bytes: [UInt8]) -> DirectoryEntry? {
+    guard let name = try? PathComponent(bytes: Array(bytes[self.name])) else { return nil }
+    var entry = DirectoryEntry(name: name, fileID: self.fileID, type: self.type, key: nil)
+    guard let key else { return entry }
+    entry.key = FileKey(bytes: bytes[key.bytes], epoch: key.epoch)
+    entry.safeInDirectoryEpoch = key.safeInDirectoryEpoch
+    entry.isMarkedCompromised = key.isMarkedCompromised
+    entry.nextKey = key.next.flatMap { FileKey(bytes: bytes[$0], epoch: key.epoch + 1) }
+    return entry
+  }
+
+  private static func isValidName(_ name: ArraySlice<UInt8>) -> Bool {
+    // Names with at least three bytes cannot be "." or "..".
+    let isPlain =
+      (3...PathComponent.byteCountMax).contains(name.count)
+      && name.allSatisfy { $0 > 0 && $0 < 0x80 && $0 != UInt8(ascii: "/") }
+    return isPlain || (try? PathComponent(bytes: Array(name))) != nil
+  }
+
+  private static func fileID(in bytes: [UInt8], at range: Range<Int>) -> FileID? {
+    var fields = Fields(index: range.lowerBound, end: range.upperBound)
+    guard let generation = fields.number(1, in: bytes), let inode = fields.number(2, in: bytes), fields.isAtEnd,
+      generation > 0, inode > 0
+    else { return nil }
+    return FileID(generation: Generation(generation), inode: InodeNumber(inode))
+  }
+
+  /// Reads the fields that follow the type.
+  private static func key(in bytes: [UInt8], at range: Range<Int>) -> KeyFields? {
+    var fields = Fields(index: range.lowerBound, end: range.upperBound)
+    guard let key = fields.range(4, in: bytes), key.count == FileKey.byteCount,
+      let epoch = fields.number(5, in: bytes).flatMap({ UInt32(exactly: $0) }), epoch > 0, epoch < .max,
+      let safeEpoch = UInt32(exactly: fields.number(7, in: bytes) ?? 1)
+    else { return nil }
+    let isMarkedCompromised = (fields.number(8, in: bytes) ?? 0) != 0
+    let next = fields.range(9, in: bytes)
+    guard fields.isAtEnd, next.map({ $0.count == FileKey.byteCount && epoch + 1 < .max }) ?? true else { return nil }
+    return KeyFields(
+      bytes: key, epoch: epoch, safeInDirectoryEpoch: max(1, safeEpoch), isMarkedCompromised: isMarkedCompromised,
+      next: next)
+  }
+}
+
+/// The unread fields of a protobuf message. If the next field is not the wanted one, or is malformed, a method returns
+/// nil and reads nothing.
+private struct Fields {
+  var index: Int
+  let end: Int
+
+  var isAtEnd: Bool { self.index == self.end }
+
+  mutating func number(_ field: UInt8, in bytes: [UInt8]) -> UInt64? {
+    guard let (value, next) = self.varint(after: field << 3, in: bytes) else { return nil }
+    self.index = next
+    return value
+  }
+
+  /// Reads a field with bytes or a message, and returns the indexes of its content.
+  mutating func range(_ field: UInt8, in bytes: [UInt8]) -> Range<Int>? {
+    guard let (count, start) = self.varint(after: field << 3 | 2, in: bytes), count <= UInt64(self.end - start) else {
+      return nil
+    }
+    self.index = start + Int(count)
+    return start..<self.index
+  }
+
+  private func varint(after tag: UInt8, in bytes: [UInt8]) -> (value: UInt64, next: Int)? {
+    guard self.index < self.end, bytes[self.index] == tag else { return nil }
+    var (value, shift): (UInt64, UInt64) = (0, 0)
+    for index in self.index + 1..<self.end {
+      let byte = bytes[index]
+      // The tenth byte has room for only one bit.
+      guard shift < 63 || byte <= 1 else { return nil }
+      value |= UInt64(byte & 0x7f) &<< shift
+      if byte < 0x80 { return (value, index + 1) }
+      shift += 7
+    }
+    return nil
+  }
+}
