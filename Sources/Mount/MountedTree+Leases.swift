@@ -74,6 +74,13 @@ extension MountedTree {
     if let file = self.file(at: place) { self.kernelLeases?.noteMove(of: file, from: place, to: newPlace) }
   }
 
+  /// Whether the kernel has a node, or will get it with an answer that it has not processed yet.
+  fileprivate func isExpectedInKernel(_ node: FUSENode) -> Bool {
+    // The kernel has processed the answers about an open file. And the mount keeps its node until all writes are
+    // stored, which can wait for the present recall.
+    self.state.withLock { $0.nodes.hasLookups(node) && $0.files.all(of: node).isEmpty }
+  }
+
   /// Opens the files in the domain that programs have opened from memory, because they may be removed, or closed to
   /// this principal.
   ///
@@ -133,23 +140,23 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
   }
 
   func finish(_ recall: LeaseRecall) async {
-    let kernel = self.tree.kernelLeases
+    let (kernel, isExpected) = (self.tree.kernelLeases, self.tree.isExpectedInKernel)
     switch self.movesRoot(recall) ? .everything : recall {
     case .description(let file, _):
-      await kernel?.expireAttributes(of: file)
+      await kernel?.expireAttributes(of: file, isExpected: isExpected)
       await self.tree.keepOpenFilesUsable(file)
     case .names(let file, _):
       await kernel?.expireNames(of: file)
       await self.tree.keepOpenFilesUsable(file)
     case .absentNames: break
     case .access(let directories), .paths(let directories):
-      await kernel?.expireAttributes(in: Set(directories))
+      await kernel?.expireAttributes(in: Set(directories), isExpected: isExpected)
       await self.tree.keepOpenFilesUsable(nil)
     case .allDescriptions:
-      await kernel?.expireAttributes(in: nil)
+      await kernel?.expireAttributes(in: nil, isExpected: isExpected)
       await self.tree.keepOpenFilesUsable(nil)
     case .everything:
-      await kernel?.expireAttributes(in: nil)
+      await kernel?.expireAttributes(in: nil, isExpected: isExpected)
       await kernel?.expireNames(of: nil)
     }
   }

@@ -8,13 +8,9 @@ import Glibc
 extension MountedFolder {
   typealias Place = KernelTable.Place
 
-  /// Uses the kernel's cache, and tells the mount about the nodes that the kernel drops.
+  /// Uses the kernel's cache.
   @discardableResult
-  func withTable<Value: Sendable>(_ body: (inout KernelTable) -> Value) -> Value {
-    let (value, forgotten) = self.kernel.withTable { (body(&$0), $0.takeForgottenNodes()) }
-    if !forgotten.isEmpty { self.filesystem.forget(forgotten) }
-    return value
-  }
+  func withTable<Value: Sendable>(_ body: (inout KernelTable) -> Value) -> Value { self.kernel.withTable(body) }
 
   // MARK: Lookups
 

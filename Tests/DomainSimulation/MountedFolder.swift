@@ -53,6 +53,7 @@ struct MountedFolder: Sendable {
     let kernel = SimulatedKernel()
     let filesystem = MountedTree(
       tree, options, backgroundWork, kernelCache: kernel, tellKernel: { _ in }, note: { _ in })
+    kernel.reportForgottenNodes { [weak filesystem] in filesystem?.forget($0) }
     let folder = MountedFolder(filesystem, kernel, client, cachesNames: tree.leases != nil)
     return try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { await backgroundWork.run() }

@@ -18,14 +18,22 @@ final class SimulatedKernel: KernelCache {
     var locks: [FUSENode: (kind: LockKind, count: Int)] = [:]
     var waiters: [CheckedContinuation<Bool, Never>] = []
     var notificationDelay = Duration.zero
+    var forget: @Sendable ([FUSEForgottenNode]) -> Void = { _ in }
   }
 
   private let state = Mutex(State())
 
   var canExpireNames: Bool { true }
 
+  /// Sets how the mount learns of the nodes that the kernel drops.
+  func reportForgottenNodes(to forget: @escaping @Sendable ([FUSEForgottenNode]) -> Void) {
+    self.state.withLock { $0.forget = forget }
+  }
+
   func withTable<Value: Sendable>(_ body: (inout KernelTable) -> Value) -> Value {
-    self.state.withLock { body(&$0.table) }
+    let (value, forgotten, forget) = self.state.withLock { (body(&$0.table), $0.table.takeForgottenNodes(), $0.forget) }
+    if !forgotten.isEmpty { forget(forgotten) }
+    return value
   }
 
   /// Delays notifications about names, as on a busy machine. Programs use the cached names meanwhile.

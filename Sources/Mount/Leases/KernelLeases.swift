@@ -79,25 +79,26 @@ final class KernelLeases: Sendable {
 
   // MARK: Taking back
 
-  func expireAttributes(of file: FileID) async {
-    await self.expire(self.ledger.withLock { $0.attributes(of: file, at: .now) })
+  /// - Parameter isExpected: whether the kernel has been sent a node, and has not reported that it has forgotten it.
+  func expireAttributes(of file: FileID, isExpected: (FUSENode) -> Bool) async {
+    await self.expire(self.ledger.withLock { $0.attributes(of: file, at: .now) }, isExpected)
   }
 
   /// - Parameter directories: nil for all.
-  func expireAttributes(in directories: Set<FileID>?) async {
-    await self.expire(self.ledger.withLock { $0.attributes(in: directories, at: .now) })
+  func expireAttributes(in directories: Set<FileID>?, isExpected: (FUSENode) -> Bool) async {
+    await self.expire(self.ledger.withLock { $0.attributes(in: directories, at: .now) }, isExpected)
   }
 
-  private func expire(_ lent: [FileID: KernelCacheLedger.Attributes]) async {
+  private func expire(_ lent: [FileID: KernelCacheLedger.Attributes], _ isExpected: (FUSENode) -> Bool) async {
     // A notification makes the kernel ignore an unprocessed answer. A read would then use older attributes.
     if let last = lent.values.lazy.filter(\.isOpen).map(\.givenAt).max() {
       await Self.waitForDelivery(ofAnswerAt: last)
     }
     var remaining = lent
     while true {
-      // The kernel does not know a node until the program that has looked it up runs again.
+      // The kernel does not know a node until the program that has looked it up runs again, which can take long.
       remaining = remaining.filter { !self.kernel.expireAttributes(of: $0.value.node) }
-      remaining = remaining.filter { .now - $0.value.givenAt < Self.deliveryTime }
+      remaining = remaining.filter { .now < $0.value.expiry && isExpected($0.value.node) }
       if remaining.isEmpty { break }
       try? await Task.sleep(for: Self.pollInterval)
     }

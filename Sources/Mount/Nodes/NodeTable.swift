@@ -255,6 +255,9 @@ package struct NodeTable: Sendable {
     (self.nodesByName[place], self.nodesByName[other]) = (otherNode, node)
   }
 
+  /// Whether a node has lookups that were not forgotten.
+  func hasLookups(_ node: FUSENode) -> Bool { self.nodes[node]?.lookupCount ?? 0 > 0 }
+
   /// Keeps a node even if the kernel forgets it. Call ``forget(_:)`` to release it.
   package mutating func retain(_ node: FUSENode) { self.nodes[node]?.lookupCount += 1 }
 

@@ -14,6 +14,8 @@ import Trust
 struct KernelLeasesTests {
   private final class RecordingKernel: KernelCache {
     let canExpireNames: Bool
+    /// The number of further notifications for which the kernel does not know the node yet.
+    let unknownNodeCount = Mutex(0)
     private let notifications = Mutex<[FUSENotification]>([])
 
     init(canExpireNames: Bool) { self.canExpireNames = canExpireNames }
@@ -22,7 +24,10 @@ struct KernelLeasesTests {
 
     func expireAttributes(of node: FUSENode) -> Bool {
       self.notifications.withLock { $0.append(.attributes(node)) }
-      return true
+      return self.unknownNodeCount.withLock { count in
+        defer { count = max(count - 1, 0) }
+        return count == 0
+      }
     }
 
     func expireNames(_ names: [[UInt8]], in directory: FUSENode, removes: Bool) async {
@@ -90,7 +95,7 @@ struct KernelLeasesTests {
       leases.withCache { $0.renew(until: $1 + .milliseconds(20), returned: [], at: $1) }
       let validity = ofName ? try self.lend("f", file) : lender.lendAttributes(file, of: node, isOpen: false)
       try await Task.sleep(for: validity, clock: .suspending)
-      await lender.expireAttributes(of: file.id)
+      await lender.expireAttributes(of: file.id) { _ in true }
       await lender.expireNames(of: file.id)
       return !kernel.take().isEmpty
     }
@@ -99,12 +104,20 @@ struct KernelLeasesTests {
   @Test("A recall of attributes notifies the kernel once, and only if it has them")
   func attributes() async {
     _ = lender.lendAttributes(file, of: node, isOpen: false)
-    await lender.expireAttributes(of: directory.id)
-    await lender.expireAttributes(in: [directory.id])
+    await lender.expireAttributes(of: directory.id) { _ in true }
+    await lender.expireAttributes(in: [directory.id]) { _ in true }
     #expect(kernel.take() == [])
-    await lender.expireAttributes(in: [TestLeaseCache.directory])
-    await lender.expireAttributes(of: file.id)
+    await lender.expireAttributes(in: [TestLeaseCache.directory]) { _ in true }
+    await lender.expireAttributes(of: file.id) { _ in true }
     #expect(kernel.take() == [.attributes(node)])
+  }
+
+  @Test("A recall waits for a slow program to receive a node, but not for a forgotten node", arguments: [true, false])
+  func unprocessedAnswer(isExpected: Bool) async {
+    _ = lender.lendAttributes(file, of: node, isOpen: false)
+    kernel.unknownNodeCount.withLock { $0 = 100 }
+    await lender.expireAttributes(of: file.id) { _ in isExpected }
+    #expect(kernel.take().count == (isExpected ? 101 : 1))
   }
 
   @Test("A recall removes the only name of a file, and lets other names expire")
