@@ -308,6 +308,8 @@ extension Filesystem {
     fileprivate let path: FileReference
     fileprivate var parent: InodeState
     fileprivate var name: PathComponent
+    /// False if a symbolic link has led to another name. A lease holder does not expect that name, and needs a recall.
+    fileprivate var hasRequestedName = true
     /// The directory's own name at the last path lookup.
     fileprivate var parentName: FoundDirectoryName?
     /// Whether the caller may pass all directories on the way.
@@ -544,7 +546,7 @@ extension Filesystem {
                 self.request)
             else { return nil }
             (self.parent, self.name, self.isReached) = (parent, name, place.mayPassAllParents)
-            self.parentName = place.parentName
+            (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
             self.keptSeconds =
               self.lacksSpaceForVersion
               ? nil : try await filesystem.trashRetentionSeconds(replacing: place, self.request)
@@ -615,7 +617,7 @@ extension Filesystem {
     ) async throws(FilesystemError) -> FileInfo? {
       let request = DirectoryChangeRequest(
         operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
-        leaseHolder: self.request.leaseHolder, onlyCreates: true
+        leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true
       ) {
         edit throws(FilesystemError) in
         edit.caller = self.request.caller
@@ -687,7 +689,8 @@ extension Filesystem {
         modified: self.now())
       return Upload(
         filesystem: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
-        parentName: place.parentName, isReached: place.mayPassAllParents, mustBeNew: mustBeNew,
+        hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
+        isReached: place.mayPassAllParents, mustBeNew: mustBeNew,
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
         keptSeconds: mustBeNew ? nil : try await self.trashRetentionSeconds(replacing: place, request),
         change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())

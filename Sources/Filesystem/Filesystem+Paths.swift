@@ -34,6 +34,12 @@ struct ResolvedPath: Sendable {
   /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
   var directories: [FileID] { self.way.map(\.fileID) }
 
+  /// Whether a reference to a name has led here without a symbolic link.
+  func isNamedDirectly(by reference: FileReference) -> Bool {
+    guard let known = reference.fileByID else { return self.path == reference.path }
+    return known.file == self.parentWithinHome?.fileID && known.name == self.nameWithinHome
+  }
+
   struct Found: Sendable {
     var state: InodeState
     var entry: DirectoryEntry?

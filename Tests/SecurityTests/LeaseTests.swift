@@ -71,6 +71,29 @@ extension TableTests {
     }
   }
 
+  @Test("a holder gets a recall for the name that it has created through a symbolic link")
+  func creationThroughSymbolicLink() async throws {
+    let domain = try Domain.current
+    let (near, far) = (try await Self.directoryWithFile(mode: 0o777), try await Self.directoryWithFile(mode: 0o777))
+    try await domain.directoryOwner.makeSymbolicLink("\(near)/link", to: "\(far)/new")
+    let leased = try await domain.fileID(of: far)
+    try await TestHolder.with(.person) { holder in
+      try await holder.awaitLease(of: "\(far)/file")
+      try await eventually { try await holder.stat("\(far)/new").lease.coversAbsentNames }
+      try await Self.calling(as: .person) { files in
+        let session = try await files.openSession(Blocktree_V1_FilesystemServiceOpenSessionRequest()).session
+        let opened = try await files.openFile(
+          .with {
+            ($0.path, $0.writes, $0.creates) = ("\(near)/link", true, true)
+            $0.operation = .with { ($0.session, $0.sequence, $0.leaseHolder) = (session, 1, holder.id) }
+          })
+        #expect(opened.wasMade)
+      }
+      // The creation has waited for the confirmation.
+      #expect(holder.recalls.contains { $0.kind == .absentNames && $0.directories == [leased] })
+    }
+  }
+
   @Test("the error for a malformed or oversized message about leases names the field")
   func malformedLeaseRequests() async throws {
     func expectRefusal(_ method: String, _ request: any Message, _ reason: String, _ field: String) async throws {
