@@ -131,6 +131,19 @@ struct LeasedMountTests {
     }
   }
 
+  @Test("a busy mount gets its leases from the new cluster after its directory was delegated")
+  func delegation() async throws {
+    try await Mounts.with(members: 1) { mounts in
+      try await mounts.prepare(["before"])
+      try await mounts.awaitCached("before/file")
+      try await mounts.cluster.add(1, to: Mounts.path)
+      try await mounts.prepare(["after"])
+      try await mounts.awaitCached("after/file")
+      try await mounts.run("printf er >> file", in: "after")
+      #expect(try await mounts.state(of: "after/file") == "5 644 older")
+    }
+  }
+
   private static func isWaiting(_ program: Program) -> Bool {
     let status = FileManager.default.contents(atPath: "/proc/\(program.id)/stat") ?? Data()
     return ["(stat) S", "(stat) D"].contains { String(decoding: status, as: UTF8.self).contains($0) }

@@ -37,10 +37,7 @@ extension FilesystemServiceHandler {
     do throws(SectorError) { try await self.filesystem.member?.admitLeaseHolder(holder) } catch {
       throw FilesystemError.sector(error)
     }
-    // Listing redirects the caller if another cluster serves the directory.
-    _ = try await self.performCall(first.path, context) { path, caller async throws(FilesystemError) in
-      try await self.filesystem.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
-    }
+    try await self.redirectUnlessServing(first.path, context)
     // A gateway does not name the leader, because its callers may be unable to reach it.
     guard let member = self.filesystem.member else {
       return try await response.write(.with { $0.renewal = first.renewal })
@@ -58,7 +55,12 @@ extension FilesystemServiceHandler {
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
         var answers = answers.makeAsyncIterator()
+        var renewalCount = 0
         for await renewal in renewals {
+          renewalCount += 1
+          if renewalCount.isMultiple(of: Self.renewalsPerPathCheck) {
+            try await self.redirectUnlessServing(first.path, context)
+          }
           guard try await self.filesystem.rulesAboveLeases(for: self.caller(context)) == rules else { break }
           do throws(SectorError) { try await member.renewLeases(over: stream, renewal: renewal) } catch {
             throw FilesystemError.sector(error)
@@ -87,6 +89,15 @@ extension FilesystemServiceHandler {
       }
       defer { group.cancelAll() }
       try await group.next()
+    }
+  }
+
+  /// The holder's directory can be delegated while its stream is open. The holder must then go to the other cluster.
+  private static let renewalsPerPathCheck = 10
+
+  private func redirectUnlessServing(_ directory: String, _ context: ServerContext) async throws(FilesystemError) {
+    _ = try await self.performCall(directory, context) { path, caller async throws(FilesystemError) in
+      try await self.filesystem.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
     }
   }
 
