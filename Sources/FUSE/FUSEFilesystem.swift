@@ -14,6 +14,10 @@ package protocol FUSEFilesystem: Sendable {
   /// does not reach the kernel, ``forget(_:)`` takes back its entries, and `release` or `releasedir` its handle.
   func reply(to request: FUSERequest) async -> FUSEReply
 
+  /// The answer to a lookup if it needs no waiting, which saves a task; nil to get a call of ``reply(to:)`` instead.
+  /// Called on the event loop, so it must not block.
+  func immediateReply(to request: FUSERequest) -> FUSEReply?
+
   /// The answer to a request that has timed out, or cannot be started. Called on the event loop, so it must not block.
   func timeoutReply(to request: FUSERequest) -> FUSEReply
 
@@ -28,6 +32,8 @@ package protocol FUSEFilesystem: Sendable {
 }
 
 extension FUSEFilesystem {
+  package func immediateReply(to request: FUSERequest) -> FUSEReply? { nil }
+
   package func timeoutReply(to request: FUSERequest) -> FUSEReply { .failed(EIO) }
 
   /// The default for filesystems without progress information.

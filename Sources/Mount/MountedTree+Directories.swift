@@ -132,6 +132,8 @@ extension MountedTree {
 
   /// The entry that the kernel may cache for a listed name, which saves a lookup; nil if it would be useless or wrong.
   private func cacheableEntry(_ listed: DirectoryEntry, in directory: FUSENode) -> FUSEEntry? {
+    // Programs such as `git status` list a directory just after they have looked up its names.
+    if self.kernelLeases?.hasJustLentName(of: listed.id) == true { return nil }
     guard self.kernelCachePolicy.allowsCaching || self.kernelLeases != nil, let name = try? PathComponent(listed.name)
     else { return nil }
     let place = EntryName(directory, name)

@@ -37,9 +37,9 @@ extension MountedTree {
   ///
   /// The attributes are outdated. The kernel may not cache them, so it asks again if a program needs them. But it
   /// checks the owners of local users without asking, so a mount that stores these never answers this way.
-  func entryOfChangingDirectory(for request: FUSERequest) -> FUSEEntry? {
-    guard let leases = self.tree.leases, !self.options.storesLocalOwners, case .lookup(let name) = request.operation,
-      let place = try? self.entryName(name, in: request.node), let parent = self.reference(to: place.directory)
+  func entryOfChangingDirectory(at place: EntryName) -> FUSEEntry? {
+    guard let leases = self.tree.leases, !self.options.storesLocalOwners,
+      let parent = self.reference(to: place.directory)
     else { return nil }
     let id = leases.withCache { cache, now -> FileID? in
       guard case .file(let target)? = cache.answer(place.name, in: parent, at: now), target.type == .directory,

@@ -174,23 +174,43 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     }
   }
 
-  private func answer(_ request: FUSERequest) async -> FUSEReply {
+  package func immediateReply(to request: FUSERequest) -> FUSEReply? {
+    self.tree.leases == nil ? nil : self.replyFromMemory(to: request)
+  }
+
+  /// Nil if more work is needed. It is safe to call this again for the same request.
+  private func replyFromMemory(to request: FUSERequest) -> FUSEReply? {
+    let now = ContinuousClock.now
     let failure = self.state.withLock { state in
-      state.files.recordRequest(request.node, by: request.callingThreadID, at: .now)
-      return state.deferredLookupErrors.takeFailure(for: request, at: .now)
+      state.files.recordRequest(request.node, by: request.callingThreadID, at: now)
+      return state.deferredLookupErrors.takeFailure(for: request, at: now)
     }
     if let failure { return self.failureReply(request, failure) }
+    if let attributes = self.recentlyFoundAttributes(request) { return .attributes(attributes, validFor: .zero) }
+    guard self.tree.leases != nil, case .lookup(let name) = request.operation,
+      let place = try? self.entryName(name, in: request.node)
+    else { return nil }
+    guard let info = self.leasedInfo(at: place) ?? nil, let entry = self.leasedEntry(info, at: place) else {
+      return self.entryOfChangingDirectory(at: place).map { .entry($0) }
+    }
+    self.recordLookup(entry, by: request.callingThreadID)
+    return .entry(entry)
+  }
+
+  private func recordLookup(_ entry: FUSEEntry, by thread: UInt32) {
+    let now = ContinuousClock.now
+    self.state.withLock { state in
+      state.files.recordRequest(entry.node, by: thread, at: now)
+      if entry.attributesValidFor == .zero { state.recentLookups.recordLookup(entry, by: thread, at: now) }
+    }
+  }
+
+  private func answer(_ request: FUSERequest) async -> FUSEReply {
+    if let reply = self.replyFromMemory(to: request) { return reply }
     do {
-      if let attributes = self.recentlyFoundAttributes(request) { return .attributes(attributes, validFor: .zero) }
-      if let entry = self.entryOfChangingDirectory(for: request) { return .entry(entry) }
       let reply = try await self.perform(request)
       if case .lookup = request.operation, case .entry(let entry) = reply {
-        self.state.withLock { state in
-          state.files.recordRequest(entry.node, by: request.callingThreadID, at: .now)
-          if entry.attributesValidFor == .zero {
-            state.recentLookups.recordLookup(entry, by: request.callingThreadID, at: .now)
-          }
-        }
+        self.recordLookup(entry, by: request.callingThreadID)
       }
       self.dropChangedFromCache(by: request, failure: nil)
       return reply

@@ -66,6 +66,9 @@ final class RequestDispatcher: Sendable {
   // MARK: Requests
 
   private func begin(_ request: FUSERequest, _ form: ExpectedReply) {
+    if case .lookup = request.operation, let reply = self.filesystem.immediateReply(to: request) {
+      return self.sendImmediateReply(reply, to: request.unique, as: form)
+    }
     let now = NIODeadline.now()
     let (admission, isWatched) = self.state.withLock {
       ($0.requests.begin(request, now: now), $0.scheduledCheck != nil)
@@ -111,9 +114,16 @@ final class RequestDispatcher: Sendable {
 
   /// Answers a request that cannot be started, or has timed out.
   private func sendTimeoutReply(_ request: FUSERequest, _ form: ExpectedReply) {
-    let reply = self.filesystem.timeoutReply(to: request)
-    if !self.send(reply, to: request.unique, as: form), case .lastKnownEntry(let entry) = reply {
+    self.sendImmediateReply(self.filesystem.timeoutReply(to: request), to: request.unique, as: form)
+  }
+
+  /// Sends an entry or an error.
+  private func sendImmediateReply(_ reply: FUSEReply, to unique: UInt64, as form: ExpectedReply) {
+    if self.send(reply, to: unique, as: form) { return }
+    switch reply {
+    case .entry(let entry), .lastKnownEntry(let entry):
       self.filesystem.forget([FUSEForgottenNode(node: entry.node, lookupCount: 1)])
+    default: break
     }
   }
 

@@ -86,6 +86,8 @@ struct KernelCacheLedger: Sendable {
     return all.filter { $0.number <= number && $0.expiry > now }
   }
 
+  func lastGivenAt(nameOf file: FileID) -> Instant? { self.names[file]?.last?.givenAt }
+
   /// Notes that the kernel may move a cached name to another place, which it does after a rename.
   mutating func copy(_ name: Name, to place: EntryName) {
     var name = name

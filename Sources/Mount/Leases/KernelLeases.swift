@@ -16,6 +16,8 @@ final class KernelLeases: Sendable {
   private static let deliveryTime = Duration.milliseconds(20)
   /// The kernel counts a validity from when it gets the answer, and rounds it up.
   private static let expiryMargin = Duration.milliseconds(100)
+  /// A name that was given this recently stays valid for several more seconds.
+  private static let recentTime = Duration.seconds(1)
   private static let pollInterval = Duration.milliseconds(1)
 
   private let leases: MountLeases
@@ -49,7 +51,7 @@ final class KernelLeases: Sendable {
     return self.leases.withCache { cache, now in
       guard case .file(let target)? = cache.answer(place.name, in: directory, at: now), target.id == info.id,
         let expiry = cache.expiry, let id = cache.id(of: directory),
-        cache.directories[id]?.mayLendName(of: info.type, at: now) == true
+        cache.update(id, { $0.mayLendName(of: info.type, at: now) }) == true
       else { return .zero }
       let (validity, givenAt) = (expiry - now, SuspendingClock.now)
       let isAdded = self.ledger.withLock {
@@ -57,6 +59,11 @@ final class KernelLeases: Sendable {
       }
       return isAdded ? validity : .zero
     }
+  }
+
+  /// Whether the kernel has got a name of the file so recently that a listing need not repeat its entry.
+  func hasJustLentName(of file: FileID) -> Bool {
+    self.ledger.withLock { $0.lastGivenAt(nameOf: file) }.map { .now - $0 < Self.recentTime } ?? false
   }
 
   /// Runs `body`, which answers a request.

@@ -70,7 +70,7 @@ struct LeaseCache: Sendable {
 
   mutating func noteUse(of directory: FileID?, at now: Instant) {
     self.lastUse = now
-    if let directory { self.update(directory) { ($0.lastUse, $0.recallCount) = (now, 0) } }
+    if let directory { self.update(directory) { $0.noteUse(at: now) } }
   }
 
   mutating func description(of file: FileID, at now: Instant) -> Description? {
@@ -84,8 +84,12 @@ struct LeaseCache: Sendable {
     _ name: PathComponent, in reference: DirectoryReference, at now: Instant
   ) -> LeasedDirectory.Answer? {
     guard self.isValid(at: now), let id = self.id(of: reference) else { return nil }
-    self.noteUse(of: id, at: now)
-    return self.directories[id]?.answer(name)
+    self.lastUse = now
+    // Reading through the subscript would copy the directory.
+    return self.update(id) { directory in
+      directory.noteUse(at: now)
+      return directory.answer(name)
+    } ?? nil
   }
 
   /// All entries of a directory, without descriptions; nil if the domain must be asked.

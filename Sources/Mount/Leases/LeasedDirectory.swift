@@ -53,6 +53,8 @@ struct LeasedDirectory: Sendable {
 
   var knowsAllNames: Bool { self.isComplete && self.unknownNames.isEmpty }
 
+  mutating func noteUse(at now: ContinuousClock.Instant) { (self.lastUse, self.recallCount) = (now, 0) }
+
   /// Whether the kernel should cache a name here.
   ///
   /// A program that changes the directory holds its lock in the kernel, and waits for earlier changes of other clients.

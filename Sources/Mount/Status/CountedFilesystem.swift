@@ -35,6 +35,14 @@ package final class CountedFilesystem<Tree: DomainTree>: FUSEFilesystem {
     self.filesystem.transferCounter(ofRequest: unique)
   }
 
+  package func immediateReply(to request: FUSERequest) -> FUSEReply? {
+    let begin = Self.now
+    guard let reply = self.filesystem.immediateReply(to: request) else { return nil }
+    let end = Self.now
+    self.counts.withLock { $0.end($0.begin(request, at: begin), reply, at: end) }
+    return reply
+  }
+
   package func reply(to request: FUSERequest) async -> FUSEReply {
     if request.node == .root, case .getxattr(let name) = request.operation {
       let asksForStatus = name.elementsEqual(MountStatus.attribute.utf8)

@@ -75,6 +75,16 @@ struct KernelLeasesTests {
     #expect(try self.lend("f", file, by: KernelLeases(leases, RecordingKernel(canExpireNames: false))) == .zero)
   }
 
+  @Test("A name counts as just lent until it is recalled")
+  func justLent() async throws {
+    #expect(!lender.hasJustLentName(of: file.id))
+    // On a busy machine, too much time can pass between the two calls.
+    try await eventually { try self.lend("f", file) > .zero && lender.hasJustLentName(of: file.id) }
+    #expect(!lender.hasJustLentName(of: directory.id))
+    await lender.expireNames(of: file.id)
+    #expect(!lender.hasJustLentName(of: file.id))
+  }
+
   @Test("After another client has removed a name, the kernel caches only the names of directories there")
   func contention() throws {
     leases.withCache { $0.forget(.names(link.id, in: [TestLeaseCache.directory]), at: $1 + Self.leaseDuration) }
