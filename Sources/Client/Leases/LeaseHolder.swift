@@ -35,9 +35,9 @@ package final class LeaseHolder: Sendable {
   private static let pauseForEarlierRelease = Duration.seconds(60)
   /// The first and the longest pause after a stream has broken.
   private static let retryPauses = Duration.milliseconds(10)...Duration.seconds(1)
-  /// The longest pause after a working stream has broken. Random pauses keep the holders from calling all at once while
-  /// the cluster elects a leader.
-  private static let pauseAfterInterruptionMax = Duration.milliseconds(200)
+  /// The random pause after a working stream has broken. An election takes about 100 ms, and the calls of many holders
+  /// would delay it.
+  private static let millisecondsAfterInterruption = 110...250
   /// How long the end of the program waits for the leader.
   private static let shutdownTimeout = Duration.seconds(1)
 
@@ -116,7 +116,7 @@ package final class LeaseHolder: Sendable {
         case .refused: return Self.pauseAfterRefusal
         case .closed: break
         case .interrupted:
-          try? await Task.sleep(for: Self.pauseAfterInterruptionMax * Double.random(in: 0...1))
+          try? await Task.sleep(for: .milliseconds(Int.random(in: Self.millisecondsAfterInterruption)))
           continue
         }
       } catch {
