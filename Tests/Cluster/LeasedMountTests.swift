@@ -135,10 +135,14 @@ struct LeasedMountTests {
   func delegation() async throws {
     try await Mounts.with(members: 1) { mounts in
       try await mounts.prepare(["before"])
-      try await mounts.awaitCached("before/file")
-      try await mounts.cluster.add(1, to: Mounts.path)
+      // The new credential ends the mount's stream. Lookups open another one before the new process serves.
+      async let _ = mounts.lookUpUntilCancelled("before/file")
+      let member = try #require(try await mounts.cluster.add(1, to: Mounts.path).first)
       try await mounts.prepare(["after"])
-      try await mounts.awaitCached("after/file")
+      try await eventually("both mounts hold leases at the new cluster") {
+        try await mounts.run("stat file $here/file", in: "after")
+        return try await mounts.cluster.metric("blocktree_cluster_leases", of: member) == 2
+      }
       try await mounts.run("printf er >> file", in: "after")
       #expect(try await mounts.state(of: "after/file") == "5 644 older")
     }
@@ -205,6 +209,10 @@ private struct Mounts {
     let end = try await Program.run("sh", ["-c", script, "\(self.first)/\(name)"])
     if end.status == 0 { return end.output }
     return end.errors.split(separator: ": ").last?.trimmingCharacters(in: .newlines) ?? ""
+  }
+
+  func lookUpUntilCancelled(_ name: String) async {
+    while (try? await Task.sleep(for: .milliseconds(20))) != nil { _ = try? await self.state(of: name) }
   }
 
   /// Waits until the kernel describes these files of the first mount without asking the mount.
