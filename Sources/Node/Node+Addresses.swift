@@ -38,12 +38,15 @@ extension Node {
   func presentAndFormerAddresses(
     _ identity: NodeDirectory.Identity, _ cluster: SectorCluster
   ) throws -> @Sendable () -> Set<NetworkAddress> {
+    let (written, own) = (try self.addressesInFiles(identity), identity.credential.path)
+    return { written.union(cluster.addresses(of: own)) }
+  }
+
+  /// The addresses of this process in its own files and settings.
+  func addressesInFiles(_ identity: NodeDirectory.Identity) throws -> Set<NetworkAddress> {
     let storedState = try StoredNodeState(readingFrom: self.directory.stateFile)
-    let written =
-      storedState.advertise.compactMap { try? NetworkAddress(parsing: $0) } + identity.file.addresses
-      + (self.configuration.advertise ?? [])
-    let own = identity.credential.path
-    return { Set(written).union(cluster.addresses(of: own)) }
+    let advertised = storedState.advertise.compactMap { try? NetworkAddress(parsing: $0) }
+    return Set(advertised + identity.file.addresses + (self.configuration.advertise ?? []))
   }
 
   /// The cluster that stores the credential file of this process.

@@ -14,13 +14,20 @@ extension Node {
   func serveWithoutStore(_ context: NodeContext, _ storage: MemberStorage) async throws {
     let identity = context.identity
     let own = identity.credential.path
+    // A copy whose store was set aside as outdated would wait forever, and keep publishing its address.
+    try await DuplicateProcessWatch.requireNoDuplicate(
+      identity.credential, at: try self.addressesInFiles(identity), try self.dialer(context))
     // Admit each process of the same directory. Without a store, this process cannot know which of them were removed.
+    let (ownKey, run) = (identity.credential.keyID, context.run)
     let admits: @Sendable (VerifiedCredential) -> Bool = {
-      $0.kind == .process && $0.path != own && $0.path.parent == own.parent
+      // A copy with a store is looking for duplicates. It goes on, even if it has started later.
+      if $0.keyID == ownKey { run.stopIfEarlierDuplicate(0) }
+      return $0.kind == .process && $0.path != own && $0.path.parent == own.parent
     }
     // Also serve the processes above this one. They direct callers here over the connections that it keeps to them.
     let serves: @Sendable (VerifiedCredential) -> Bool = {
-      $0.kind == .process && $0.path != own && $0.directory.isSameOrAncestor(of: identity.credential.directory)
+      $0.keyID == ownKey
+        || $0.kind == .process && $0.path != own && $0.directory.isSameOrAncestor(of: identity.credential.directory)
     }
     var store = StoreConfiguration(generation: storage.generation.rawValue)
     let member = UInt64.random(in: 1 ... .max)
@@ -51,6 +58,6 @@ extension Node {
     self.reportWaiting(
       "this process has no store yet: waiting to become a member of the cluster, and to receive its data",
       metadata: ["process": "\(own)"])
-    try await self.run(services)
+    try await self.run(services + [DuplicateProcessStop(own: own, run: run)])
   }
 }

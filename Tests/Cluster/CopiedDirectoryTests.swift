@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import DaemonClusters
+import Foundation
 import TestSupport
 import Testing
 
@@ -25,6 +26,35 @@ struct CopiedDirectoryTests {
       // The other process goes on.
       #expect(cluster.isRunning(2) || cluster.isRunning(copy))
       try await cluster.btrpc("mkdir", "/after")
+    }
+  }
+
+  @Test("an original without a store ends while its copy runs")
+  func originalWithoutStore() async throws {
+    try await DaemonCluster.with(2) { cluster in
+      try await cluster.stop(1)
+      let copy = try await cluster.copyDirectory(of: 1)
+      try FileManager.default.removeItem(atPath: "\(cluster.directory(1))/generation-1")
+      _ = try await cluster.startElsewhere(copy)
+      _ = try? await cluster.start(1)
+      try await eventually("the original ends") { !cluster.isRunning(1) }
+      #expect(cluster.logText(1).contains("another process runs as /node2"), "\(cluster.logText(1))")
+      #expect(cluster.isRunning(copy))
+    }
+  }
+
+  @Test("a copy without a store ends while the original runs")
+  func copyWithoutStore() async throws {
+    try await DaemonCluster.with(2) { cluster in
+      let copy = try await cluster.copyDirectory(of: 1)
+      try FileManager.default.removeItem(atPath: "\(cluster.directory(copy))/generation-1")
+      // On a busy machine, the original may answer too late for one start.
+      try await eventually("the copy ends") {
+        _ = try? await cluster.startElsewhere(copy)
+        if cluster.isRunning(copy) { try await cluster.stop(copy) }
+        return cluster.logText(copy).contains("another process runs as /node2")
+      }
+      #expect(cluster.isRunning(1))
     }
   }
 }

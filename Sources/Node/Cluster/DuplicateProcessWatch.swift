@@ -85,8 +85,7 @@ struct DuplicateProcessWatch: ServiceLifecycle.Service {
       guard connection.peer.keyID == self.own.keyID, let identity = self.identity() else { return nil }
       return try await MemberConnections.introduceReturningIdentity(identity, over: connection)
     }
-    // A process without a store, or with another one, does no harm: it waits to become a member, or the members refuse
-    // it.
+    // A process without a store ends when it gets this call. The members refuse a process with another store.
     guard let other = other ?? nil, other.run != self.run.id,
       other.presentOrFutureMember == self.identity()?.presentOrFutureMember
     else { return }
