@@ -6,6 +6,8 @@ import io
 import pathlib
 import random
 import shutil
+import subprocess
+import sys
 import tempfile
 import threading
 
@@ -262,6 +264,36 @@ def names_the_file_of_a_profile_that_is_damaged(scene):
             domain.stat("/")
         (profile / "key.pem").unlink()
         assert "key.pem" in str(fails(blocktree.Error, "PROFILE", connect, scene, profile))
+
+
+# Exits while a daemon thread holds the lock of a call, as gRPC's threads do when an event of the call arrives.
+EXITING = """
+import gc, sys, threading, time
+import blocktree
+
+def hold(lock, is_held):
+    with lock:
+        is_held.set()
+        time.sleep(1)
+
+def main():
+    with blocktree.connect(sys.argv[1]) as domain:
+        domain.write("/exiting", b"text")
+        with domain.open("/exiting") as file:
+            cycle = [file.raw._call]
+    cycle.append(cycle)
+    is_held = threading.Event()
+    threading.Thread(target=hold, args=[cycle[0]._state.condition, is_held], daemon=True).start()
+    is_held.wait()
+
+gc.set_threshold(0)
+main()
+"""
+
+
+@check
+def lets_a_program_exit_while_grpc_handles_an_event(scene):
+    subprocess.run([sys.executable, "-c", EXITING, scene.directory / "node/profile"], check=True, timeout=120)
 
 
 if __name__ == "__main__":

@@ -10,6 +10,9 @@
 `blocktree.v1` has the messages and stubs of all calls.
 """
 
+import atexit
+import gc
+
 from ._domain import Domain, connect
 from ._errors import AlreadyExists, Error, NotFound, PermissionDenied, Unavailable, error_info
 from ._messages import Message, Refusal
@@ -29,3 +32,7 @@ __all__ = [
     "error_info",
     "tls_name",
 ]
+
+# A gRPC call takes a lock when it is freed. Python frees reference cycles, which exceptions create, after it has stopped
+# gRPC's daemon threads. If one of them held that lock, the program would never exit. So free the cycles before that.
+atexit.register(gc.collect)
