@@ -18,6 +18,10 @@ package enum InjectedClientFault: String, CaseIterable, Hashable, Sendable {
   /// A watch continues at the present, not after its last position, so it misses the changes during a break.
   case forgetWatchPositions
 
+  // Faults that were written without knowledge of the simulator's checks
+  /// A read whose connection broke continues in a newer version of the file, and returns a mix of both.
+  case resumeReadsInOtherVersions
+
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }
     var isEnabled: Bool { Self.enabled == self }

@@ -180,7 +180,9 @@ extension Filesystem {
     try await edit.openDirectory(rename.to)
     try await edit.requireSameName(rename.to, rename.targetParentName)
     for (parent, directory) in rename.trashedDirectories { try await edit.requireNotCondemned(directory, in: parent) }
-    try edit.requirePermission([.write, .execute], in: rename.from, isReached: rename.isSourceReached)
+    if !InjectedServiceFault.renameOutOfReadOnlyDirectories.isEnabled {
+      try edit.requirePermission([.write, .execute], in: rename.from, isReached: rename.isSourceReached)
+    }
     try edit.requirePermission([.write, .execute], in: rename.to, isReached: rename.isTargetReached)
     guard let entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
     guard entry.type != .credential else { throw .wrongType }

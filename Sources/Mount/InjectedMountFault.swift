@@ -22,6 +22,12 @@ package enum InjectedMountFault: String, CaseIterable, Hashable, Sendable {
   /// A fault of an earlier version: a kept file that was replaced could not be read until the new one was copied.
   case dropReplacedCopies
 
+  // Faults that were written without knowledge of the simulator's checks
+  /// `fsync` returns before the writes through other openings of the file are stored.
+  case syncOnlyOwnOpening
+  /// A lock is released before the writes under it are stored, so its next owner reads old data.
+  case unlockBeforeStoring
+
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }
     var isEnabled: Bool { Self.enabled == self }

@@ -222,6 +222,7 @@ extension MountedTree {
     let own = try self.opening(handle)
     var failure: (any Error)?
     for opening in self.state.withLock({ $0.files.all(of: own.file.node) }) where opening.writes.hasWritesOrFailure {
+      if InjectedMountFault.syncOnlyOwnOpening.isEnabled, opening.writes !== own.writes { continue }
       do {
         // Keep the error for the programs that use the other openings.
         try await opening.writes.flushReportingFailure(forgets: opening.writes === own.writes)

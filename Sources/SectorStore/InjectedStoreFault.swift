@@ -10,6 +10,12 @@ package enum InjectedStoreFault: String, CaseIterable, Hashable, Sendable {
   /// Changes are accepted although they exceed a limit on space.
   case ignoreSpaceLimits
 
+  // Faults that were written without knowledge of the simulator's checks
+  /// A checkpoint does not sync the sectors, so a power loss destroys data whose log entries are not replayed.
+  case checkpointUnsyncedSectors
+  /// A member that imports a snapshot loses the results of operations, so it mishandles their retries.
+  case dropResultsFromSnapshots
+
   #if INJECTED_FAULTS
     private static let enabled = getenv("BLOCKTREE_INJECTED_FAULT").flatMap { Self(rawValue: String(cString: $0)) }
     var isEnabled: Bool { Self.enabled == self }

@@ -41,6 +41,18 @@ package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   /// Late messages of a killed process made the others refuse the restarted one.
   case refuseRestartedMembers
 
+  // Faults that were written without knowledge of the simulator's checks
+  /// A holder that has a lock on a file gets further or stronger ones although they conflict with those of others.
+  case upgradeLocksUnchecked
+  /// A new name does not recall the absence of names, so other mounts still report that the file does not exist.
+  case keepAbsentNamesLeased
+  /// A truncation inside a sector keeps the removed bytes, which reappear when the file grows.
+  case keepTruncatedBytes
+  /// A rename does not require the permission to write the directory that the file leaves.
+  case renameOutOfReadOnlyDirectories
+  /// A caller that may write a file can change its mode, group and access list without owning it.
+  case letWritersChangeModes
+
   #if INJECTED_FAULTS
     private static let name = getenv("BLOCKTREE_INJECTED_FAULT").map { String(cString: $0) }
     private static let enabled = Self.name.flatMap { Self(rawValue: $0) }

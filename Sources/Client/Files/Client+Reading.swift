@@ -134,7 +134,9 @@ struct FileReadStream {
     try await connection.filesystem.read(request, options: options) { response in
       var (pieces, byteCount): ([Data], UInt64) = ([], 0)
       for try await message in response.messages {
-        if message.hasInfo, message.info.fileID != info.fileID || message.info.version != info.version {
+        if message.hasInfo, message.info.fileID != info.fileID || message.info.version != info.version,
+          !InjectedClientFault.resumeReadsInOtherVersions.isEnabled
+        {
           throw BlocktreeError.changedDuringRead(request.path)
         }
         byteCount += UInt64(message.data.count)
