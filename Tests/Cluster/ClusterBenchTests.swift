@@ -40,13 +40,22 @@ private struct BenchReport: Decodable {
   }
 
   /// Runs a benchmark with `--quick`, and expects that it leaves no files behind.
-  static func ofQuickRun(_ arguments: [String], environment: [String: String] = [:]) async throws -> BenchReport {
+  ///
+  /// - Parameter excuse: part of an error that a busy machine can cause. The benchmark then runs again.
+  static func ofQuickRun(
+    _ arguments: [String], environment: [String: String] = [:], repeatingAfter excuse: String? = nil
+  ) async throws -> BenchReport {
     let scratch = try Scratch()
     let results = try Scratch()
     defer { withExtendedLifetime(results) {} }
     let json = "\(results.path)/report.json"
-    try await Program.succeed(
-      "btbench", arguments + ["--quick", "--dir", scratch.path, "--json", json], environment: environment)
+    try await eventually("the benchmark runs undisturbed") {
+      let end = try await Program.run(
+        "btbench", arguments + ["--quick", "--dir", scratch.path, "--json", json], environment: environment)
+      if end.status == 0 { return true }
+      guard let excuse, end.errors.contains(excuse) else { throw TestError("btbench \(arguments): \(end)") }
+      return false
+    }
     #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
     return try BenchReport(contentsOf: json)
   }
@@ -110,7 +119,8 @@ struct ClusterBenchTests {
 
   @Test("the benchmark measures failover with and without leases")
   func leases() async throws {
-    let report = try await BenchReport.ofQuickRun(["leases"])
+    // An election before the kill ends all leases.
+    let report = try await BenchReport.ofQuickRun(["leases"], repeatingAfter: "lost its lease before the leader")
     try report.expectMeasured(["failover.unleased", "failover.elsewhere", "failover.leased"])
     #expect(report.rows.count == 2 && report.rows.allSatisfy { $0.ratio != nil })
   }

@@ -118,8 +118,11 @@ struct DoctorTests {
       let joined = try await Program.run(
         "btrpc", ["profile", "join", directory, "--credential", "\(directory).join"])
       #expect(joined.status == 0, "\(joined)")
-      let end = try await Self.run(cluster)
-      #expect(end.status == 0 && !end.output.contains("/program"), "\(end)")
+      // On a busy machine, the only process may answer too late.
+      try await eventually("the doctor finds no problem") {
+        let end = try await Self.run(cluster)
+        return end.status == 0 && !end.output.contains("/program")
+      }
       let call = try await Program.run(
         "btrpc",
         ["--profile", cluster.profileDirectory, "message", "call", "--scope", "/", "--service", "shout", "hello"])

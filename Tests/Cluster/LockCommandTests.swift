@@ -11,6 +11,9 @@ import Testing
 struct LockCommandTests {
   private static let path = "/lock"
 
+  /// How long a program sleeps if a signal must end it first.
+  private static let longSleepSeconds = 120
+
   /// Runs a command under the lock. Returns when the command has begun.
   private static func start(
     _ cluster: DaemonCluster, _ script: String, shared: Bool = false
@@ -41,6 +44,13 @@ struct LockCommandTests {
       }
       return String(decoding: line, as: UTF8.self).contains(text)
     }
+  }
+
+  /// Whether a program has installed a handler for a signal (proc_pid_status(5)).
+  private static func handles(_ signal: Int32, _ program: Program) -> Bool {
+    let status = FileManager.default.contents(atPath: "/proc/\(program.id)/status") ?? Data()
+    let mask = String(decoding: status, as: UTF8.self).firstMatch(of: /SigCgt:\s*([0-9a-f]+)/)
+    return (mask.flatMap { UInt64($0.1, radix: 16) } ?? 0) & (1 << UInt64(signal - 1)) != 0
   }
 
   @Test("the command keeps its lock while one member after the other is stopped", arguments: [false, true])
@@ -79,8 +89,9 @@ struct LockCommandTests {
     try await DaemonCluster.with(1) { cluster in
       let scratch = try Scratch()
       let state = "\(scratch.path)/state"
+      let seconds = remainder == .ignoring ? 2 : Self.longSleepSeconds
       let program = try await Self.start(
-        cluster, "export LATER='echo begun; sleep 2; echo over >\(state)'; \(remainder.rawValue)")
+        cluster, "export LATER='echo begun; sleep \(seconds); echo over >\(state)'; \(remainder.rawValue)")
       program.signal(SIGTERM)
       // The next holder begins when all of these programs have ended.
       #expect(try await cluster.startBtrpc(at: 0, "lock", Self.path, "--", "true").end().status == 0)
@@ -119,7 +130,8 @@ struct LockCommandTests {
       let scratch = try Scratch()
       let state = "\(scratch.path)/state"
       let program = try await Self.start(
-        cluster, "echo $PPID >\(scratch.path)/keeper; echo begun; (sleep 3; echo over >\(state)) & wait")
+        cluster,
+        "echo $PPID >\(scratch.path)/keeper; echo begun; (sleep \(Self.longSleepSeconds); echo over >\(state)) & wait")
       let keeper = try #require(
         Int32(String(contentsOfFile: "\(scratch.path)/keeper", encoding: .utf8).dropLast()))
       kill(isKeeper ? keeper : program.id, SIGKILL)
@@ -149,6 +161,8 @@ struct LockCommandTests {
     try await DaemonCluster.with(1) { cluster in
       let holder = try await Self.start(cluster, "echo begun; read line")
       let other = try cluster.startBtrpc(at: 0, ["lock", Self.path, "--", "echo", "never"])
+      try await eventually("the command handles SIGINT") { Self.handles(SIGINT, other) }
+      // Give it time to ask for the lock. The result is the same if the signal comes earlier.
       try await Task.sleep(for: .seconds(1))
       other.signal(SIGINT)
       let end = try await other.end()

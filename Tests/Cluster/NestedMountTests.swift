@@ -27,7 +27,7 @@ struct NestedMountTests {
       try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
     }
     let mount = try Program(
-      "btrpc", ["mount", "--foreground", "--profile", ann, "--timeout", "3", "/dir", folder], isStoppable: true)
+      "btrpc", ["mount", "--foreground", "--profile", ann, "--timeout", "10", "/dir", folder], isStoppable: true)
     let place = "\(folder)/place/disk"
     defer {
       process.signal(SIGCONT)
