@@ -74,8 +74,10 @@ struct FUSESessionTests {
       for reader in readers { #expect(try await reader.end().errors.contains("Input/output error")) }
       #expect(try await mount.start("ls").end().errors.contains("Input/output error"))
       mount.filesystem.openSlowFiles()
-      try await eventually { mount.filesystem.openCount == 0 }
-      try await mount.succeed("exec < deaf")
+      try await eventually("both late files are opened") { mount.filesystem.completedOpenCount == 2 }
+      try await eventually("both late files are released") { mount.filesystem.openCount == 0 }
+      // The late requests count until their tasks end, shortly after the release.
+      try await eventually("requests work again") { try await mount.start("exec < deaf").end().status == 0 }
     }
   }
 

@@ -23,6 +23,8 @@ final class MemoryFilesystem: FUSEFilesystem {
   }
 
   var openCount: Int { self.tree.withLock { $0.files.values.reduce(0) { $0 + $1.openCount } } }
+  /// Number of `open` requests that have succeeded so far. Creating a file does not count.
+  var completedOpenCount: Int { self.tree.withLock { $0.completedOpenCount } }
   /// Number of lookups of all nodes except the root.
   var lookupCount: Int {
     self.tree.withLock { $0.files.filter { $0.key != .root }.reduce(0) { $0 + $1.value.lookupCount } }
@@ -122,6 +124,7 @@ struct MemoryFiles {
   }
 
   private(set) var files: [FUSENode: File] = [:]
+  private(set) var completedOpenCount = 0
   private var lastNode: UInt64 = 1
 
   init() { self.files[.root] = File(mode: S_IFDIR | 0o755, uid: getuid(), gid: getgid(), linkCount: 2) }
@@ -184,6 +187,7 @@ struct MemoryFiles {
           fileCount: 1 << 16, freeFileCount: 1 << 15, longestName: 255))
     case .open(let flags, _):
       if flags & O_TRUNC != 0 { self.files[node]?.bytes = [] }
+      self.completedOpenCount += 1
       return .opened(self.open(node, flags))
     case .opendir(let flags): return .opened(self.open(node, flags))
     case .read(_, let offset, let byteCount, _):

@@ -52,9 +52,16 @@ struct CachedMountTests {
   func ahead() async throws {
     try await Mounted.run(cacheTime: Self.long) { mount in
       let node = try await Self.directory(mount)
+      var previousStart = ContinuousClock.now
       _ = try await mount.entry(.lookup(name: "0"), in: node)
       #expect(mount.tree.calls.suffix(2) == ["describe", "describe"])
-      _ = try await mount.entry(.lookup(name: "1"), in: node)
+      // On a busy machine, two lookups can be too far apart to belong together.
+      for name in 1..<7 {
+        let start = ContinuousClock.now
+        _ = try await mount.entry(.lookup(name: Array("\(name)".utf8)), in: node)
+        if previousStart.duration(to: .now) < ListingPrefetch.relatedLookupIntervalMax { break }
+        previousStart = start
+      }
       try await eventually {
         mount.filesystem.state.withLock { $0.metadataCache.entries(of: node, at: .now)?.count } == 7
       }
@@ -148,8 +155,9 @@ struct CachedMountTests {
 
   @Test("An open file stays readable after another machine replaced it, from the kernel's cache if complete")
   func replaced() async throws {
-    try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in
-      for (name, size) in [("whole", 4_096), ("part", 4_097)] {
+    // Each file has its own mount: a second lookup would start a listing in the background, which counts as a call.
+    for (name, size) in [("whole", 4_096), ("part", 4_097)] {
+      try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in
         let path = try TreePath(parsing: "/\(name)")
         _ = try await mount.tree.makeFile(path, mode: 0o644)
         _ = try await mount.tree.truncate(path, to: UInt64(size))

@@ -20,22 +20,31 @@ struct DeferredLookupErrorsTests {
       let directory = try await mount.entry(.mkdir(name: "a", mode: 0o755))
       let inner = try await mount.entry(.mkdir(name: "b", mode: 0o700), in: directory.node)
       func fail() { mount.tree.fail("describe", MemoryDomain.error(code, reason)) }
-      fail()
-      guard case .lastKnownEntry(let entry) = await mount.ask(.lookup(name: "a"), by: 5) else { throw TestError("a") }
-      #expect(entry.node == directory.node && entry.attributes.mode == directory.attributes.mode)
-      // A lookup below a known directory does not ask for the directory again.
-      let count = mount.tree.count("describe")
-      guard case .lastKnownEntry(let next) = await mount.ask(.lookup(name: "b"), in: entry.node, by: 5) else {
-        throw TestError("b")
+      try await eventually {
+        fail()
+        let start = ContinuousClock.now
+        let first = await mount.ask(.lookup(name: "a"), by: 5)
+        let count = mount.tree.count("describe")
+        let second = await mount.ask(.lookup(name: "b"), in: directory.node, by: 5)
+        let opening = await mount.ask(.opendir(flags: 0), in: inner.node, by: 5)
+        // On a busy machine, the error can expire between two requests.
+        guard start.duration(to: .now) < DeferredLookupErrors.errorLifetime else { return false }
+        guard case .lastKnownEntry(let entry) = first else { throw TestError("a") }
+        #expect(entry.node == directory.node && entry.attributes.mode == directory.attributes.mode)
+        guard case .lastKnownEntry(let next) = second else { throw TestError("b") }
+        #expect(next.node == inner.node && next.attributes.mode == inner.attributes.mode)
+        #expect(opening == .failed(number))
+        // A lookup below a known directory does not ask for the directory again.
+        #expect(mount.tree.count("describe") == count)
+        return true
       }
-      #expect(next.node == inner.node && next.attributes.mode == inner.attributes.mode)
-      #expect(await mount.ask(.opendir(flags: 0), in: next.node, by: 5) == .failed(number))
-      #expect(mount.tree.count("describe") == count)
       // The error is returned once, and only to the program of the failed lookup.
-      _ = try await mount.attributes(of: next.node)
+      _ = try await mount.attributes(of: inner.node)
       fail()
       _ = await mount.ask(.lookup(name: "a"), by: 5)
-      guard case .attributes = await mount.ask(.getattr(nil), in: entry.node, by: 6) else { throw TestError("getattr") }
+      guard case .attributes = await mount.ask(.getattr(nil), in: directory.node, by: 6) else {
+        throw TestError("getattr")
+      }
       // Lookups of unknown names fail directly.
       fail()
       #expect(await mount.ask(.lookup(name: "c"), by: 5) == .failed(number))

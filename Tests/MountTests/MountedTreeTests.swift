@@ -176,7 +176,7 @@ struct MountedTreeTests {
 
   @Test("A small file is stored in one step when it is closed")
   func smallFile() async throws {
-    try await Mounted.run { mount in
+    try await Mounted.run(keepsFiles: false) { mount in
       let file = try await mount.create("f", O_WRONLY | O_EXCL)
       for offset in 0..<100 { try await mount.write(file, [UInt8(offset)], at: UInt64(offset)) }
       #expect(mount.tree.count("file.write") == 0)
@@ -213,7 +213,7 @@ struct MountedTreeTests {
 
   @Test("Gathered data is limited, and keeps its order")
   func largeFile() async throws {
-    try await Mounted.run { mount in
+    try await Mounted.run(keepsFiles: false) { mount in
       let file = try await mount.create("f", O_WRONLY)
       let piece = MountLimits.transferByteCountMax / 4
       for index in 0..<20 {
@@ -246,7 +246,7 @@ struct MountedTreeTests {
 
   @Test("A file is stored before it replaces another one, which stays if storing fails")
   func replacing() async throws {
-    try await Mounted.run(storesLater: true) { mount in
+    try await Mounted.run(storesLater: true, keepsFiles: false) { mount in
       let former = try await mount.create("f", O_WRONLY)
       try await mount.write(former, "old", at: 0)
       #expect(await mount.ask(.fsync(former.handle, dataOnly: false), in: former.node) == .done)
@@ -334,7 +334,7 @@ struct MountedTreeTests {
 
   @Test("fsync reports a failed write once, and nothing after that write is stored")
   func writeErrors() async throws {
-    try await Mounted.run { mount in
+    try await Mounted.run(keepsFiles: false) { mount in
       let file = try await mount.create("f", O_WRONLY)
       mount.tree.fail("file.write", MemoryDomain.error(.resourceExhausted, .noSpace))
       try await mount.write(file, "one", at: 0)
@@ -427,7 +427,7 @@ struct MountedTreeTests {
 
   @Test("A small file is read with one request, and other machines' writes are visible")
   func smallReads() async throws {
-    try await Mounted.run { mount in
+    try await Mounted.run(keepsFiles: false) { mount in
       let path = try TreePath(parsing: "/f")
       _ = try await mount.tree.makeFile(path, mode: 0o644)
       let elsewhere = try await mount.tree.open(path, writes: true, creation: nil)

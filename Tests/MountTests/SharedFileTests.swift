@@ -36,13 +36,21 @@ struct SharedFileTests {
       let file = try await mount.create("f", O_RDWR)
       try await mount.write(file, "old", at: 0)
       _ = try await mount.read(file)
-      _ = await mount.ask(.getattr(nil), in: file.node, by: 5)
-      let elsewhere = try await mount.tree.open(TreePath(parsing: Self.path), writes: true, creation: nil)
-      _ = try await elsewhere.write(Array("new".utf8), at: nil)
-      await elsewhere.close()
-      let former = mount.notifications.count
-      _ = await mount.ask(.getattr(file.handle), in: file.node, by: 6)
-      #expect(mount.notifications[former...] == [.contents(file.node, offset: 0, byteCount: 0), .size(file.node, 6)])
+      var former = 0
+      // On a busy machine, the requests of the two threads can be too far apart.
+      try await eventually {
+        let start = ContinuousClock.now
+        _ = await mount.ask(.getattr(nil), in: file.node, by: 5)
+        let elsewhere = try await mount.tree.open(TreePath(parsing: Self.path), writes: true, creation: nil)
+        _ = try await elsewhere.write(Array("new".utf8), at: nil)
+        await elsewhere.close()
+        former = mount.notifications.count
+        _ = await mount.ask(.getattr(file.handle), in: file.node, by: 6)
+        return start.duration(to: .now) < KernelAttributes.multithreadedDuration
+      }
+      let size = try mount.tree.info(Self.path).size
+      #expect(
+        mount.notifications[former...] == [.contents(file.node, offset: 0, byteCount: 0), .size(file.node, size)])
       _ = await mount.ask(.getattr(file.handle), in: file.node, by: 5)
       #expect(mount.notifications.count == former + 2)
     }

@@ -98,7 +98,7 @@ struct RunsTests {
           }
           defer { speaking.cancel() }
           try await eventually { later.mustStopAsDuplicate }
-          #expect(second.status.contains { $0.failure?.reason == "MEMBER_RUNS_TWICE" })
+          try await eventually { second.status.contains { $0.failure?.reason == "MEMBER_RUNS_TWICE" } }
           #expect(first.status.allSatisfy { $0.failure == nil })
         }
       }

@@ -47,6 +47,7 @@ struct SnapshotTransferTests {
     let cluster = try MemberProcesses(2)
     let receiver = SnapshotReceiver(cluster, 2, directory: donor.target)
     let snapshot = try await donor.store.snapshot()
+    let total = try SnapshotDonor.items(snapshot).reduce(0) { $0 + UInt64($1.encoded().count) }
     let seen = Mutex<[SnapshotProgress]>([])
     try await cluster.withSnapshotServer(2, receiver) { address in
       try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -54,8 +55,10 @@ struct SnapshotTransferTests {
           repeat { try await donor.change() } while !Task.isCancelled
         }
         try await cluster.send(snapshot, of: donor.store, to: address) { progress in
-          if progress.receivedByteCount > 0, !progress.isInstalled {
-            #expect(throws: StoreError.notAStore) { try SectorStore.open(at: donor.target) }
+          // The store exists only after the last item. Ask the receiver, which can be ahead of this answer.
+          if SectorStore.exists(at: donor.target) {
+            let status = receiver.inbox.status
+            #expect(status.isInstalled || status.receivedByteCount == total)
           }
           seen.withLock { $0.append(progress) }
         }
@@ -69,7 +72,6 @@ struct SnapshotTransferTests {
     }
     #expect(donor.store.appliedIndex > snapshot.index, "BLOCKTREE_SEED=\(seed)")
     let progress = seen.withLock { $0 }
-    let total = try SnapshotDonor.items(snapshot).reduce(0) { $0 + UInt64($1.encoded().count) }
     #expect(total > 3 << 20)
     #expect(progress.first?.start == nil && progress.first?.sentByteCount == 0)
     #expect(progress.last?.isInstalled == true && progress.last?.receivedByteCount == total)
