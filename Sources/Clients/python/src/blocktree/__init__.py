@@ -33,6 +33,6 @@ __all__ = [
     "tls_name",
 ]
 
-# A gRPC call takes a lock when it is freed. Python frees reference cycles, which exceptions create, after it has stopped
-# gRPC's daemon threads. If one of them held that lock, the program would never exit. So free the cycles before that.
+# A gRPC call takes a lock when it is freed. Exceptions leave calls in reference cycles, which Python frees after it has
+# stopped gRPC's daemon threads. If one of those held the lock, the program would never exit. So free the cycles first.
 atexit.register(gc.collect)
