@@ -100,7 +100,11 @@ final class ChangeCommandRunner: Sendable {
     let status = try await command.run(self.commandLine, environment: environment)
     // A cancelled command did not handle the change.
     try Task.checkCancellation()
-    if let signal = self.state.withLock({ $0.signal }) { throw ExitCode(128 + signal) }
+    // One step, so that a signal either counts here, or finds no command and ends the program.
+    try self.state.withLock { state in
+      state.running = nil
+      if let signal = state.signal { throw ExitCode(128 + signal) }
+    }
     if status != 0 {
       CommandOutput.printError(
         Terminal.escaped("btrpc: the command has failed for \(event.path), with status \(status)"))
