@@ -64,7 +64,7 @@ extension FaultInjector {
       try await self.supervisor.restart([unreliable], after: self.random.duration(0...1000), .powerLoss)
       await self.waitForHealth()
     case .lost:
-      self.supervisor.noteFailedDisk(unreliable)
+      self.supervisor.noteFailedDisk(unreliable, damagesData: false)
       try await self.supervisor.restart([unreliable], after: length, .storeLoss)
     }
   }

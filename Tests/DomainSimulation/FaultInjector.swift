@@ -52,8 +52,7 @@ struct FaultInjector: Sendable {
     case .kill: try await self.supervisor.restart([member], after: length, .kill)
     case .killAll: try await self.supervisor.restart(all, after: length, .kill)
     case .stop: try await self.supervisor.restart([member], after: length, .stop)
-    case .powerLoss:
-      try await self.supervisor.restart(self.random.chance(50) ? all : [member], after: length, .powerLoss)
+    case .powerLoss: try await self.cutPower(of: self.random.chance(50) ? all : [member], for: length)
     case .move:
       self.cluster.move(self.movingMember)
       try await self.supervisor.restart([self.movingMember], after: length, .stop)

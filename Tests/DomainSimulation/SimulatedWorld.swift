@@ -48,6 +48,7 @@ package struct SimulatedWorld: Sendable {
     let cluster = try await SimulatedCluster(plan.program, plan.clientProgram, defect: plan.defect)
     try await Person.withAll(ownerProfile: SimulatedCluster.profile) { people in
       let values = Counter()
+      try await RetryWork.prepare(people[0].client)
       try await Workload.prepare(people, values, isDefective: plan.defect != nil)
       let seed = simulated_repeat(plan.firstSeed, plan.worldCount, plan.directory)
       if seed == 0 { return }
@@ -100,6 +101,9 @@ package struct SimulatedWorld: Sendable {
     let work = Workload(self.people + others, self.transcript, self.values)
     let leases = try await LeaseWork(self.people, self.transcript)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
+    let retries = try await RetryWork(self.people, supervisor, self.transcript)
+    let firstAttempts = Task { await retries.run() }
+    defer { firstAttempts.cancel() }
     let supervision = Task { try await supervisor.run() }
     let watching = Task { await work.watches.watch(interruptionPercent: 15) }
     defer { watching.cancel() }
@@ -110,6 +114,8 @@ package struct SimulatedWorld: Sendable {
       await supervisor.waitUntilAllRun()
       try await changing.value
       await recovery.waitForHealth()
+      firstAttempts.cancel()
+      await firstAttempts.value
       await work.watches.check()
       watching.cancel()
       await watching.value
@@ -118,7 +124,11 @@ package struct SimulatedWorld: Sendable {
         try await leases.runTargetedFaults(with: injector)
         await recovery.waitForHealth()
       }
-      try await recovery.withEachLeader { try await work.readAll() }
+      try await DamageCheck(supervisor: supervisor, owner: self.people[0], transcript: self.transcript).run()
+      try await recovery.withEachLeader {
+        try await work.readAll()
+        await retries.retryAll()
+      }
       try await work.checkTrash()
       try await change?.check(after: work)
       if isolatesLeader, self.plan.hasFaults { try await work.watches.checkWithIsolatedLeader() }

@@ -19,6 +19,8 @@ final class Supervisor: Sendable {
     /// The members that are being restarted, so that two faults do not start the same process.
     var restarting: Set<Int> = []
     var withFailedDisks: Set<Int> = []
+    var mayHaveDamagedData = false
+    var withPowerLosses: Set<Int> = []
     /// The members that have needed too much memory.
     var withLargeMemory: Set<Int> = []
   }
@@ -40,7 +42,21 @@ final class Supervisor: Sendable {
   }
 
   /// Notes that the process of this member may end by itself from now on.
-  func noteFailedDisk(_ member: Int) { self.state.withLock { _ = $0.withFailedDisks.insert(member) } }
+  ///
+  /// - Parameter damagesData: false if the disk loses all of its data at once.
+  func noteFailedDisk(_ member: Int, damagesData: Bool = true) {
+    self.state.withLock { state in
+      state.withFailedDisks.insert(member)
+      if damagesData { state.mayHaveDamagedData = true }
+    }
+  }
+
+  /// Whether any disk had a fault that a member can see as damaged data.
+  var mayHaveDamagedData: Bool { self.state.withLock { $0.mayHaveDamagedData } }
+
+  func hasLostPower(_ member: Int) -> Bool { self.state.withLock { $0.withPowerLosses.contains(member) } }
+
+  func hasFailedDisk(_ member: Int) -> Bool { self.state.withLock { $0.withFailedDisks.contains(member) } }
 
   /// Whether the disk of any other member has failed.
   func hasFailedDisk(besides member: Int) -> Bool {
@@ -124,7 +140,9 @@ final class Supervisor: Sendable {
         self.transcript.report("\(SimulatedCluster.name(member)) did not stop in \(Self.stopTimeout)", on: nil)
         process.kill()
       }
-    case .powerLoss: process.cutPower()
+    case .powerLoss:
+      self.state.withLock { _ = $0.withPowerLosses.insert(member) }
+      process.cutPower()
     case .storeLoss:
       process.kill()
       self.cluster.emptyStore(of: member)
@@ -151,7 +169,7 @@ final class Supervisor: Sendable {
   /// Reports that a process has ended, unless its disk has failed.
   private func reportUnexpectedEnd(of member: Int) {
     let status = self.cluster.process(member).status
-    let isExplained = self.state.withLock { $0.withFailedDisks.contains(member) } && status == Self.failure
+    let isExplained = self.hasFailedDisk(member) && status == Self.failure
     guard !isExplained else { return }
     let log = (try? text(of: "\(SimulatedCluster.name(member)).err")) ?? ""
     self.transcript.report(

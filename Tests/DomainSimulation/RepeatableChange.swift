@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import BlocktreeSchema
+import GRPCCore
+import SwiftProtobuf
+import Synchronization
+
+/// A request whose sender chooses the operation id. If it is applied twice, it fails or answers with another file.
+enum RepeatableChange: CaseIterable, Sendable {
+  case makeDirectory, write, rename, exchange, remove
+
+  static let directory = "/retries"
+  /// The files that the changes need. No two changes use the same name, so their order does not matter.
+  static let initialFiles = ["old", "left", "right", "removed"].map(Self.path)
+
+  private typealias Method = Blocktree_V1_FilesystemService.Method
+
+  private static func path(_ name: String) -> String { "\(self.directory)/\(name)" }
+
+  static func openSession(_ client: Client) async throws -> Blocktree_V1_FilesystemServiceOpenSessionResponse {
+    try await client.send(Method.OpenSession.Input(), to: Method.OpenSession.descriptor)
+  }
+
+  /// Sends the request once.
+  ///
+  /// - Returns: the inode in the answer; 0 for a removal.
+  func send(_ operation: Blocktree_V1_OperationId, with client: Client) async throws -> UInt64 {
+    switch self {
+    case .makeDirectory:
+      let request = Method.MakeDirectory.Input.with { ($0.path, $0.operation) = (Self.path("directory"), operation) }
+      let answer: Method.MakeDirectory.Output = try await client.send(request, to: Method.MakeDirectory.descriptor)
+      return answer.info.fileID.inode
+    case .write:
+      var request = Method.Write.Input()
+      request.header = .with { ($0.path, $0.writeMode, $0.operation) = (Self.path("written"), .replace, operation) }
+      request.data = .init(FileRecord.bytes(of: operation.sequence))
+      let answer: Method.Write.Output = try await client.send(request, to: Method.Write.descriptor)
+      return answer.info.fileID.inode
+    case .rename, .exchange:
+      var request = Method.Rename.Input()
+      request.from = Self.path(self == .exchange ? "left" : "old")
+      request.to = Self.path(self == .exchange ? "right" : "new")
+      (request.exchange, request.operation) = (self == .exchange, operation)
+      let answer: Method.Rename.Output = try await client.send(request, to: Method.Rename.descriptor)
+      return answer.info.fileID.inode
+    case .remove:
+      let request = Method.Remove.Input.with {
+        ($0.path, $0.kind, $0.operation) = (Self.path("removed"), .file, operation)
+      }
+      let _: Method.Remove.Output = try await client.send(request, to: Method.Remove.descriptor)
+      return 0
+    }
+  }
+}
+
+extension Client {
+  /// Makes a call with one request and one answer, and does not retry it.
+  fileprivate func send<Request: Message, Answer: Message>(_ request: Request, to method: MethodDescriptor) async throws
+    -> Answer
+  {
+    let unsent = Mutex<Request?>(request)
+    let received = Mutex<Answer?>(nil)
+    try await self.call(method, Request.self, Answer.self) {
+      unsent.withLock { $0.take() }
+    } answered: { answer in
+      received.withLock { $0 = answer }
+    }
+    guard let answer = received.withLock({ $0 }) else { throw SimulationError("\(method) ended without an answer") }
+    return answer
+  }
+}
