@@ -321,7 +321,7 @@ let package = Package(
       "DomainSimulation",
       [
         "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "Linearizability", "Mount", "Raft",
-        "SectorStore", "Sectors", "Trust",
+        "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
       ],
       path: "Tests/DomainSimulation"),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),

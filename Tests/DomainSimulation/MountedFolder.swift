@@ -83,6 +83,9 @@ struct MountedFolder: Sendable {
   /// A thread id that no other system call has.
   func newThread() -> UInt32 { UInt32(truncatingIfNeeded: self.requestNumbers.next()) }
 
+  /// An owner that has no locks yet.
+  func newLockOwner() -> FUSELockOwner { FUSELockOwner(rawValue: self.requestNumbers.next()) }
+
   /// - Parameter thread: 0 for an unknown thread.
   func ask(_ operation: FUSEOperation, _ node: FUSENode, thread: UInt32 = 0) async throws(BlocktreeError) -> FUSEReply {
     let request = FUSERequest(
@@ -242,6 +245,7 @@ extension BlocktreeError {
       case EEXIST: (.alreadyExists, .alreadyExists)
       case EACCES, EPERM: (.permissionDenied, .permissionDenied)
       case ESTALE: (.aborted, nil)
+      case EAGAIN: (.internalError, .locked)
       case EBUSY, EINTR, EIO, ENETUNREACH, ENOSPC: (.unavailable, nil)
       default: (.internalError, nil)
       }

@@ -98,7 +98,7 @@ package struct SimulatedWorld: Sendable {
   private func run(
     _ supervisor: Supervisor, _ change: (any DomainChange)?, with others: [Person] = [], isolatesLeader: Bool = false
   ) async throws {
-    let work = Workload(self.people + others, self.transcript, self.values)
+    let work = Workload(self.people + others, self.transcript, self.values, hasFaults: self.plan.hasFaults)
     let leases = try await LeaseWork(self.people, self.transcript)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
     let retries = try await RetryWork(self.people, supervisor, self.transcript)

@@ -20,15 +20,23 @@ struct Workload: Sendable {
   private let restorations: RestorationWork
   private let uploads: UploadWork
   private let calls: CallWork
+  private let contents: ContentWork
+  private let downloads: DownloadWork
+  private let rights: RightsWork
+  private let ranges: RangeLockWork
+  private let database: DatabaseWork
+  private let syncs: SyncWork
   private let lastValue: Counter
   private let random = WorldRandom()
 
   private static let names = ["a", "b", "c", "d"]
   private static let warmUpCount = 400
 
-  /// - Parameter values: the counter that ``prepare(_:_:isDefective:)`` has used. Values also name files, and some of
-  ///   the files from the preparation still exist.
-  init(_ people: [Person], _ transcript: Transcript, _ values: Counter) {
+  /// - Parameters:
+  ///   - values: the counter that ``prepare(_:_:isDefective:)`` has used. Values also name files, and some of the files
+  ///     from the preparation still exist.
+  ///   - hasFaults: whether the work may break connections.
+  init(_ people: [Person], _ transcript: Transcript, _ values: Counter, hasFaults: Bool) {
     self.lastValue = values
     self.people = people
     self.transcript = transcript
@@ -46,6 +54,12 @@ struct Workload: Sendable {
     self.uploads = UploadWork(transcript, self.lastValue)
     self.watches = WatchWork(people, transcript, self.lastValue)
     self.calls = CallWork(transcript, self.lastValue)
+    self.contents = ContentWork(transcript, self.lastValue)
+    self.downloads = DownloadWork(people, transcript, self.lastValue, hasFaults: hasFaults)
+    self.rights = RightsWork(people, transcript, self.lastValue)
+    self.ranges = RangeLockWork(people, transcript)
+    self.database = DatabaseWork(people, transcript, self.lastValue)
+    self.syncs = SyncWork(people, transcript, self.lastValue)
   }
 
   /// Creates the objects that people do not create themselves. Then does everything a few times, so that each world
@@ -69,7 +83,13 @@ struct Workload: Sendable {
     try await QuotaWork.prepare(owner)
     try await KeptFolderWork.prepare(owner)
     try await LeaseWork.prepare(owner)
-    let work = Workload(people, Transcript(), values)
+    try await ContentWork.prepare(owner)
+    try await DownloadWork.prepare(owner)
+    try await RightsWork.prepare(owner)
+    try await RangeLockWork.prepare(owner)
+    try await DatabaseWork.prepare(owner)
+    try await SyncWork.prepare(owner)
+    let work = Workload(people, Transcript(), values, hasFaults: false)
     try await work.run(operationCount: Self.warmUpCount)
     try await work.removeAll()
     guard isDefective || work.transcript.violations.isEmpty else {
@@ -116,6 +136,12 @@ struct Workload: Sendable {
     case .versions: try await self.versions.replaceAndRestore()
     case .restorations: try await self.restorations.removeAndRestore()
     case .watchedFiles: try await self.watches.changeAny()
+    case .contents: try await self.contents.performAny(person)
+    case .downloads: try await self.downloads.performAny(person)
+    case .rights: try await self.rights.performAny(person)
+    case .rangeLocks: try await self.ranges.performAny(person)
+    case .database: try await self.database.performAny()
+    case .syncs: try await self.syncs.performAny()
     }
   }
 
@@ -173,6 +199,7 @@ struct Workload: Sendable {
     try await self.directories.removeAll(by: self.person(.owner))
     try await SaveWork.removeAll(self.person(.owner).client)
     try await LogWork.removeAll(self.person(.owner).client)
+    try await DatabaseWork.removeAll(self.person(.owner).client)
   }
 
   private func person(_ role: Role) -> Person { Person.first(role, among: self.people) }
@@ -191,6 +218,8 @@ struct Workload: Sendable {
     try await self.directories.readAll(by: self.person(.owner))
     try await self.saves.readAll(by: self.person(.owner))
     try await self.logs.readAll(by: self.person(.owner))
+    try await self.contents.readAll(by: self.person(.owner))
+    try await self.database.readAll(by: self.person(.owner))
   }
 
   /// Requires that the trash has kept everything.
@@ -221,6 +250,7 @@ struct Workload: Sendable {
     self.directories.check()
     self.saves.check()
     self.logs.check()
+    self.database.check()
   }
 }
 
