@@ -41,7 +41,7 @@ enum RepeatableChange: CaseIterable, Sendable {
       var request = Method.Rename.Input()
       request.from = Self.path(self == .exchange ? "left" : "old")
       request.to = Self.path(self == .exchange ? "right" : "new")
-      (request.exchange, request.operation) = (self == .exchange, operation)
+      (request.exchange, request.noReplace, request.operation) = (self == .exchange, self == .exchange, operation)
       let answer: Method.Rename.Output = try await client.send(request, to: Method.Rename.descriptor)
       return answer.info.fileID.inode
     case .remove:
