@@ -154,7 +154,9 @@ extension Node {
       services: ([SharedTimerService()] + services).map {
         .init(
           service: $0, successTerminationBehavior: .gracefullyShutdownGroup,
-          failureTerminationBehavior: .gracefullyShutdownGroup)
+          failureTerminationBehavior: .gracefullyShutdownGroup,
+          // The default name lists all fields of the service by reflection, which slows down the start.
+          serviceName: String(describing: type(of: $0)))
       },
       logger: self.logger.atLeast(.warning))
     // Calls are ended when the grace time is over. This limit is only for unexpected delays.
