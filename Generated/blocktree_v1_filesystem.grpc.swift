@@ -321,6 +321,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "CancelOperation" metadata.
+        public enum CancelOperation: Sendable {
+            /// Request type for "CancelOperation".
+            public typealias Input = Blocktree_V1_CancelOperationRequest
+            /// Response type for "CancelOperation".
+            public typealias Output = Blocktree_V1_CancelOperationResponse
+            /// Descriptor for "CancelOperation".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "CancelOperation",
+                type: .unary
+            )
+        }
         /// Namespace for "Session" metadata.
         public enum Session: Sendable {
             /// Request type for "Session".
@@ -450,6 +463,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             Watch.descriptor,
             HoldLeases.descriptor,
             OpenSession.descriptor,
+            CancelOperation.descriptor,
             Session.descriptor,
             Grant.descriptor,
             Revoke.descriptor,
@@ -972,7 +986,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+        /// > exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -1016,6 +1031,33 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_FilesystemServiceOpenSessionRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse>
+
+        /// Handle the "CancelOperation" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+        /// > 
+        /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+        /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+        /// > refusal is final: do not use the id again.
+        /// > 
+        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > 
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+        /// > "records" while the leader runs an earlier release.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_CancelOperationRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_CancelOperationResponse` messages.
+        func cancelOperation(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelOperationRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CancelOperationResponse>
 
         /// Handle the "Session" method.
         ///
@@ -1689,7 +1731,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+        /// > exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -1733,6 +1776,33 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_FilesystemServiceOpenSessionRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse>
+
+        /// Handle the "CancelOperation" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+        /// > 
+        /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+        /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+        /// > refusal is final: do not use the id again.
+        /// > 
+        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > 
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+        /// > "records" while the leader runs an earlier release.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_CancelOperationResponse` message.
+        func cancelOperation(
+            request: GRPCCore.ServerRequest<Blocktree_V1_CancelOperationRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CancelOperationResponse>
 
         /// Handle the "Session" method.
         ///
@@ -2406,7 +2476,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+        /// > exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -2451,6 +2522,33 @@ extension Blocktree_V1_FilesystemService {
             request: Blocktree_V1_FilesystemServiceOpenSessionRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_FilesystemServiceOpenSessionResponse
+
+        /// Handle the "CancelOperation" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+        /// > 
+        /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+        /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+        /// > refusal is final: do not use the id again.
+        /// > 
+        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > 
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+        /// > "records" while the leader runs an earlier release.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_CancelOperationRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_CancelOperationResponse` to respond with.
+        func cancelOperation(
+            request: Blocktree_V1_CancelOperationRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_CancelOperationResponse
 
         /// Handle the "Session" method.
         ///
@@ -2888,6 +2986,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.CancelOperation.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CancelOperationRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CancelOperationResponse>(),
+            handler: { request, context in
+                try await self.cancelOperation(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.Session.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FilesystemServiceSessionRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FilesystemServiceSessionResponse>(),
@@ -3217,6 +3326,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse> {
         let response = try await self.openSession(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func cancelOperation(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelOperationRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CancelOperationResponse> {
+        let response = try await self.cancelOperation(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -3608,6 +3728,19 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse>(
             message: try await self.openSession(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func cancelOperation(
+        request: GRPCCore.ServerRequest<Blocktree_V1_CancelOperationRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CancelOperationResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_CancelOperationResponse>(
+            message: try await self.cancelOperation(
                 request: request.message,
                 context: context
             ),
@@ -4326,7 +4459,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+        /// > exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -4379,6 +4513,38 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FilesystemServiceOpenSessionResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FilesystemServiceOpenSessionResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "CancelOperation" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+        /// > 
+        /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+        /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+        /// > refusal is final: do not use the id again.
+        /// > 
+        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > 
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+        /// > "records" while the leader runs an earlier release.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CancelOperationRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CancelOperationResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func cancelOperation<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CancelOperationRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CancelOperationRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CancelOperationResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelOperationResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Session" method.
@@ -5433,7 +5599,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+        /// > exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -5501,6 +5668,49 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.OpenSession.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "CancelOperation" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+        /// > 
+        /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+        /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+        /// > refusal is final: do not use the id again.
+        /// > 
+        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > 
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+        /// > "records" while the leader runs an earlier release.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CancelOperationRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CancelOperationResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func cancelOperation<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CancelOperationRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CancelOperationRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CancelOperationResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelOperationResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.CancelOperation.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -6499,7 +6709,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
     /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-    /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+    /// > exceptions.
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -6559,6 +6770,44 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FilesystemServiceOpenSessionRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FilesystemServiceOpenSessionResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CancelOperation" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+    /// > 
+    /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+    /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+    /// > refusal is final: do not use the id again.
+    /// > 
+    /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+    /// > 
+    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+    /// > "records" while the leader runs an earlier release.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func cancelOperation<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_CancelOperationRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelOperationResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.cancelOperation(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CancelOperationRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CancelOperationResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -7599,7 +7848,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
     /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-    /// > confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+    /// > exceptions.
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -7667,6 +7917,48 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.openSession(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CancelOperation" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+    /// > 
+    /// > An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+    /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+    /// > refusal is final: do not use the id again.
+    /// > 
+    /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+    /// > 
+    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+    /// > "records" while the leader runs an earlier release.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func cancelOperation<Result>(
+        _ message: Blocktree_V1_CancelOperationRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelOperationResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_CancelOperationRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.cancelOperation(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -524,7 +524,7 @@ public nonisolated struct Blocktree_V1_CommitRequest: Sendable {
   public var chains: [Blocktree_V1_CertificateChain] = []
 
   /// From a filesystem service at or above everything that the commit changes, instead of `operation`: the operations of
-  /// its callers that the commit completes, at most 64.
+  /// its callers that the commit completes, at most 64. A commit without records and removals only stores their results.
   public var completed: [Blocktree_V1_CompletedOperation] = []
 
   /// Locks that must be held when the commit is applied, at most 16. Otherwise it is refused with FENCED.

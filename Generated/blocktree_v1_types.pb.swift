@@ -161,7 +161,8 @@ public nonisolated struct Blocktree_V1_SpaceLimit: Sendable {
 }
 
 /// Identifies a change, so that a retry does not apply it again: the answer to a retry is that of the first attempt.
-/// Without an id, a client that gets no answer cannot know whether the change was applied.
+/// Without an id, a client that gets no answer cannot know whether the change was applied. Refusals are not stored; see
+/// FilesystemService.CancelOperation.
 public nonisolated struct Blocktree_V1_OperationId: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

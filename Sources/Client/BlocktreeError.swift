@@ -182,6 +182,11 @@ extension BlocktreeError {
     }
   }
 
+  /// Whether a process has judged the request itself, and refused it. Retries and other processes would not help.
+  var isRefusal: Bool {
+    self.reason != nil && !self.hadNoEffect && ![.unavailable, .deadlineExceeded, .cancelled].contains(self.code)
+  }
+
   /// Whether another process may succeed: this one cannot be reached, or does not serve.
   package var canTryOtherProcess: Bool {
     // A frozen generation concerns the whole cluster, so its other processes refuse the request, too.

@@ -615,6 +615,7 @@ package final class Filesystem: Sendable {
       }
     }
     guard let bytes else { return nil }
+    if bytes == Self.cancelledResult { throw FilesystemError(.operationTooOld, sectorSize: self.sectors.sectorSize) }
     guard bytes.count == 16 else { return .some(nil) }
     func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
     return FileID(generation: Generation(number(bytes[0..<8])), inode: InodeNumber(number(bytes[8..<16])))

@@ -65,6 +65,9 @@ extension FilesystemServiceHandler: SingleRequestMethodProvider {
       .init(Blocktree_V1_FilesystemService.Method.OpenSession.descriptor) {
         try await self.openSession(request: $0, context: $1)
       },
+      .init(Blocktree_V1_FilesystemService.Method.CancelOperation.descriptor) {
+        try await self.cancelOperation(request: $0, context: $1)
+      },
       .init(Blocktree_V1_FilesystemService.Method.Grant.descriptor) { try await self.grant(request: $0, context: $1) },
       .init(Blocktree_V1_FilesystemService.Method.Revoke.descriptor) {
         try await self.revoke(request: $0, context: $1)

@@ -68,6 +68,18 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     return .with { $0.session = Data(session) }
   }
 
+  package func cancelOperation(
+    request: Blocktree_V1_CancelOperationRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_CancelOperationResponse {
+    let wasApplied = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      let asked = try OperationContext(caller, request.hasCancelled ? request.cancelled : nil)
+      let principal = try asked.writingPrincipal()
+      guard let operation = asked.operation else { throw .invalid(field: "cancelled") }
+      return try await self.filesystem.cancel(operation, of: principal)
+    }
+    return .with { $0.wasApplied = wasApplied }
+  }
+
   package func addCredential(
     request: Blocktree_V1_AddCredentialRequest, context: ServerContext
   ) async throws -> Blocktree_V1_AddCredentialResponse {

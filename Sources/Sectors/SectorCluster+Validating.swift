@@ -153,7 +153,9 @@ extension SectorCluster {
       ("blocks", commit.blockByteCount, SectorLimits.commitByteCountMax),
     ]
     for (what, found, limit) in limits where found > limit { throw .tooLarge(what, limit: limit, found: found) }
-    guard !commit.records.isEmpty || !commit.removals.isEmpty else { throw .invalid(field: "records") }
+    // A filesystem service cancels an operation by completing it without any change.
+    let storesResults = commit.isForOtherCallers && !commit.operations.isEmpty
+    guard !commit.records.isEmpty || !commit.removals.isEmpty || storesResults else { throw .invalid(field: "records") }
     var changed: Set<FileID> = []
     for record in commit.records where !changed.insert(record.fileID).inserted { throw .invalid(field: "records") }
     guard commit.blocks.keys.allSatisfy(changed.contains) else { throw .invalid(field: "blocks") }

@@ -102,6 +102,7 @@ package enum RPCTable {
     RPCMethod(Files.Watch.descriptor, Files.Watch.Input.self, Files.Watch.Output.self),
     RPCMethod(Files.HoldLeases.descriptor, Files.HoldLeases.Input.self, Files.HoldLeases.Output.self),
     RPCMethod(Files.OpenSession.descriptor, Files.OpenSession.Input.self, Files.OpenSession.Output.self),
+    RPCMethod(Files.CancelOperation.descriptor, Files.CancelOperation.Input.self, Files.CancelOperation.Output.self),
     RPCMethod(Files.Session.descriptor, Files.Session.Input.self, Files.Session.Output.self),
     RPCMethod(Files.OpenFile.descriptor, Files.OpenFile.Input.self, Files.OpenFile.Output.self),
     RPCMethod(Files.KeepFiles.descriptor, Files.KeepFiles.Input.self, Files.KeepFiles.Output.self),

@@ -197,6 +197,27 @@ struct FailoverTests {
     }
   }
 
+  @Test(
+    "A client cancels an operation whose retry was refused, and reports its real outcome",
+    arguments: [MockCluster.LateAttempt.Ending.cancelled, .applied, .cannotBeCancelled])
+  func refusedRetry(ending: MockCluster.LateAttempt.Ending) async throws {
+    try await MockCluster.run { cluster in
+      cluster.state.withLock { $0.lateAttempt = .init(ending: ending) }
+      try await cluster.withClient { client in
+        if ending == .applied {
+          let info = try await client.makeDirectory("/a")
+          #expect(cluster.state.withLock { $0.files["/a"]?.inode } == info.id.inode)
+        } else {
+          let error = await #expect(throws: BlocktreeError.self) { try await client.makeDirectory("/a") }
+          #expect(error?.reason == .alreadyExists)
+        }
+      }
+      let state = cluster.state.withLock { $0 }
+      #expect(state.appliedCount == (ending == .applied ? 1 : 0))
+      #expect(state.cancelledOperations.map(\.sequence) == (ending == .cannotBeCancelled ? [] : [1]))
+    }
+  }
+
   @Test("A call fails at its timeout if no leader is elected")
   func leaderless() async throws {
     try await MockCluster.run(2) { cluster in

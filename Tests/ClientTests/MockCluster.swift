@@ -46,6 +46,15 @@ final class MockCluster: Sendable {
     var byteCount: Int
   }
 
+  /// An attempt that is still under way when its retry is refused.
+  struct LateAttempt {
+    enum Ending { case cancelled, applied, cannotBeCancelled }
+
+    let ending: Ending
+    /// Nil until the attempt has arrived.
+    var request: Blocktree_V1_MakeDirectoryRequest?
+  }
+
   /// The cluster that serves a path instead.
   struct Redirect {
     var directory: String
@@ -106,6 +115,9 @@ final class MockCluster: Sendable {
     var diesAfterApplying = false
     /// Whether all sessions are forgotten at that time.
     var forgetsWhenDying = false
+    /// The outcome of the next directory's creation: the leader dies before it answers, and the retry is refused.
+    var lateAttempt: LateAttempt?
+    var cancelledOperations: [Blocktree_V1_OperationId] = []
     /// The headers of all received uploads.
     var uploadHeaders: [Blocktree_V1_WriteHeader] = []
     var appliedCount = 0
@@ -538,6 +550,21 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .with { $0.session = session }
   }
 
+  func cancelOperation(
+    request: Blocktree_V1_CancelOperationRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_CancelOperationResponse {
+    try self.cluster.requireLeader(self.index)
+    let late = self.cluster.state.withLock { $0.lateAttempt }
+    if late?.ending == .cannotBeCancelled { throw self.unimplemented }
+    self.cluster.state.withLock { state in
+      state.lateAttempt = nil
+      state.cancelledOperations.append(request.cancelled)
+    }
+    guard late?.ending == .applied, let attempt = late?.request else { return .init() }
+    _ = try await self.makeDirectory(attempt)
+    return .with { $0.wasApplied = true }
+  }
+
   func makeDirectory(
     request: Blocktree_V1_MakeDirectoryRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeDirectoryResponse {
@@ -548,6 +575,14 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   }
 
   private func makeDirectory(_ request: Blocktree_V1_MakeDirectoryRequest) async throws -> Blocktree_V1_FileInfo {
+    if let late = self.cluster.state.withLock({ $0.lateAttempt }) {
+      guard late.request == nil else { throw Declined(reason: "ALREADY_EXISTS", code: .alreadyExists) }
+      self.cluster.state.withLock { state in
+        state.lateAttempt?.request = request
+        state.leader = state.winner
+      }
+      try await self.cluster.die(self.index)
+    }
     self.cluster.state.withLock { if $0.held?.path == request.path { $0.held?.count += 1 } }
     while self.cluster.state.withLock({ $0.held?.path == request.path }) {
       try await Task.sleep(for: .milliseconds(5))

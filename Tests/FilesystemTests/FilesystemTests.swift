@@ -603,6 +603,35 @@ struct OperationTests {
     }
   }
 
+  @Test("A late attempt of a cancelled operation changes nothing, at any service")
+  func cancelled() async throws {
+    try await InProcessDomain.withTwoFilesystems {
+      (_: InProcessDomain, one: Filesystem, other: Filesystem) async throws in
+      let owner = path("/owner")
+      let session = try await one.group.openSession(owner: owner)
+      func id(_ number: UInt64) -> OperationID { OperationID(session: session, sequence: number) }
+      func operation(_ number: UInt64) -> OperationContext {
+        OperationContext(caller: InProcessDomain.owner, operation: id(number))
+      }
+      let made = try await one.makeDirectory("/made", as: operation(1))
+      try await one.put("/kept", [1])
+      await #expect(throws: FilesystemError.sector(.sessionUnknown)) { try await one.cancel(id(5), of: path("/ann")) }
+      for _ in 0..<2 {
+        #expect(try await other.cancel(id(1), of: owner))
+        for number in UInt64(2)...4 { #expect(try await !one.cancel(id(number), of: owner)) }
+      }
+      let refusal = FilesystemError.sector(.operationTooOld)
+      await #expect(throws: refusal) { try await other.makeDirectory("/late", as: operation(2)) }
+      await #expect(throws: refusal) { try await other.remove(path("/kept"), expecting: .file, operation(3)) }
+      await #expect(throws: refusal) { try await other.put("/kept", [2], as: operation(4)) }
+      #expect(try await one.get("/kept") == [1])
+      #expect(try await !one.names("/").contains("late"))
+      // Other operations of the session are not affected.
+      #expect(try await other.makeDirectory("/made", as: operation(1)).fileID == made.fileID)
+      _ = try await other.makeDirectory("/next", as: operation(5))
+    }
+  }
+
   @Test("The upload of a read-only file can be repeated")
   func readOnly() async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in

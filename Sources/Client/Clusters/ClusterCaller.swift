@@ -126,7 +126,8 @@ final class ClusterCaller: Sendable {
   /// Performs an operation with a new id, which `attempt` sends.
   ///
   /// Forgets a session that the process does not know. ``ClientRouter`` decides whether to retry with a new id;
-  /// `clusterCallState` says whether that is safe.
+  /// `clusterCallState` says whether that is safe. Cancels an operation whose retry was refused, because an earlier
+  /// attempt could still succeed.
   func withOperationID<Result>(
     timeout: Duration?, _ clusterCallState: inout ClusterCallState, for kind: OperationIDSequence = .small,
     _ attempt: (Blocktree_V1_OperationId?, inout ClusterCallState, _ wasRepeated: inout Bool) async throws -> Result
@@ -148,6 +149,24 @@ final class ClusterCaller: Sendable {
       // Do not retry with a new id if an earlier attempt may have made the change. Only the former id could tell.
       clusterCallState.canRetryWithNewID = !(wasRepeated && clusterCallState.mayHaveTakenEffect)
       throw error
+    } catch let refusal as BlocktreeError
+      where wasRepeated && clusterCallState.mayHaveTakenEffect && refusal.isRefusal && kind.endsAtRefusal
+    {
+      guard let id, try await self.cancel(id, timeout: timeout) else { throw refusal }
+      return try await attempt(id, &clusterCallState, &wasRepeated)
+    }
+  }
+
+  /// - Returns: whether the operation was applied before it could be cancelled.
+  /// - Throws: if no process answers. Then the outcome of the operation is unknown.
+  private func cancel(_ id: Blocktree_V1_OperationId, timeout: Duration?) async throws -> Bool {
+    do {
+      return try await self.call(timeout: timeout ?? self.configuration.timeout) { connection, options in
+        try await connection.filesystem.cancelOperation(.with { $0.cancelled = id }, options: options).wasApplied
+      }
+    } catch let error as BlocktreeError where error.isRefusal || error.isUnknownCall {
+      // Earlier releases cannot cancel. Neither can a caller that has lost its session or its credential.
+      return false
     }
   }
 }
@@ -161,6 +180,9 @@ enum OperationIDSequence {
   case openFile
   /// A change to an open file with much data.
   case largeChange
+
+  /// Whether a refused operation is never sent again with its id. A change to an open file that came out of order is.
+  var endsAtRefusal: Bool { self == .small || self == .transfer }
 }
 
 /// The options of a call to one cluster, and its outcome. An operation that is redirected gets a new value for the next

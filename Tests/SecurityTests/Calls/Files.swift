@@ -340,6 +340,15 @@ enum Files {
 
   static let openSession: Attempt = { try await $0.ask(Blocktree_V1_FilesystemServiceOpenSessionRequest()) }
 
+  /// Cancels an operation of the directory's owner.
+  static let cancelOperation: Attempt = { visit in
+    let session = try await visit.domain.withConnection(to: visit.door, as: .directoryOwner) { connection in
+      try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client).openSession(.init()).session
+    }
+    return try await visit.ask(
+      Blocktree_V1_CancelOperationRequest.with { ($0.cancelled.session, $0.cancelled.sequence) = (session, 1) })
+  }
+
   /// Opens the stream without an operation. Each operation on it is tested together with its call.
   static let session: Attempt = { try await $0.ask(Blocktree_V1_FilesystemServiceSessionRequest()) }
 

@@ -160,6 +160,11 @@ extension Table {
       Row("of one's own",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Files.openSession, why: "It makes changes safe to repeat, which anonymous callers do not make."),
     ]),
+    CallRows("blocktree.v1.FilesystemService/CancelOperation", [
+      Row("in the session of the directory's owner",     no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
+          try: Files.cancelOperation, or: ["SESSION_UNKNOWN"],
+          why: "Otherwise a caller could block the changes of others, and learn whether they were made."),
+    ]),
     CallRows("blocktree.v1.FilesystemService/Session", [
       Row("without an operation",                        yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
           try: Files.session,

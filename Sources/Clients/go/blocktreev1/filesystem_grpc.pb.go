@@ -135,7 +135,8 @@ type FilesystemServiceClient interface {
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-	// confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+	// exceptions.
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -152,6 +153,17 @@ type FilesystemServiceClient interface {
 	HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error)
 	// Opens a session, whose operation ids make retries safe. Only for principals.
 	OpenSession(ctx context.Context, in *FilesystemServiceOpenSessionRequest, opts ...grpc.CallOption) (*FilesystemServiceOpenSessionResponse, error)
+	// Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+	//
+	// An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+	// refusal is final: do not use the id again.
+	//
+	// The call cannot stop an attempt that has begun to change files that another cluster stores.
+	//
+	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+	// "records" while the leader runs an earlier release.
+	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
 	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
@@ -509,6 +521,15 @@ func (c *filesystemServiceClient) OpenSession(ctx context.Context, in *Filesyste
 	return out, nil
 }
 
+func (c *filesystemServiceClient) CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error) {
+	out := new(CancelOperationResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/CancelOperation", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error) {
 	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Session", opts...)
 	if err != nil {
@@ -725,7 +746,8 @@ type FilesystemServiceServer interface {
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-	// confirmed a recall, or until the lease has expired. So answers from the cache are never stale.
+	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
+	// exceptions.
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -742,6 +764,17 @@ type FilesystemServiceServer interface {
 	HoldLeases(FilesystemService_HoldLeasesServer) error
 	// Opens a session, whose operation ids make retries safe. Only for principals.
 	OpenSession(context.Context, *FilesystemServiceOpenSessionRequest) (*FilesystemServiceOpenSessionResponse, error)
+	// Prevents an operation from being applied, unless it was applied already. The call can be repeated.
+	//
+	// An attempt without an answer can still be under way when its retry is refused, and can succeed later. So call this
+	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
+	// refusal is final: do not use the id again.
+	//
+	// The call cannot stop an attempt that has begun to change files that another cluster stores.
+	//
+	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
+	// "records" while the leader runs an earlier release.
+	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
 	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
@@ -864,6 +897,9 @@ func (UnimplementedFilesystemServiceServer) HoldLeases(FilesystemService_HoldLea
 }
 func (UnimplementedFilesystemServiceServer) OpenSession(context.Context, *FilesystemServiceOpenSessionRequest) (*FilesystemServiceOpenSessionResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method OpenSession not implemented")
+}
+func (UnimplementedFilesystemServiceServer) CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CancelOperation not implemented")
 }
 func (UnimplementedFilesystemServiceServer) Session(FilesystemService_SessionServer) error {
 	return status.Errorf(codes.Unimplemented, "method Session not implemented")
@@ -1338,6 +1374,24 @@ func _FilesystemService_OpenSession_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FilesystemService_CancelOperation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelOperationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).CancelOperation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/CancelOperation",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).CancelOperation(ctx, req.(*CancelOperationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _FilesystemService_Session_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(FilesystemServiceServer).Session(&filesystemServiceSessionServer{stream})
 }
@@ -1569,6 +1623,10 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OpenSession",
 			Handler:    _FilesystemService_OpenSession_Handler,
+		},
+		{
+			MethodName: "CancelOperation",
+			Handler:    _FilesystemService_CancelOperation_Handler,
 		},
 		{
 			MethodName: "Grant",

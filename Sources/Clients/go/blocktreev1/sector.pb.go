@@ -1288,7 +1288,7 @@ type CommitRequest struct {
 	// caller's own chain from the connection.
 	Chains []*CertificateChain `protobuf:"bytes,6,rep,name=chains,proto3" json:"chains,omitempty"`
 	// From a filesystem service at or above everything that the commit changes, instead of `operation`: the operations of
-	// its callers that the commit completes, at most 64.
+	// its callers that the commit completes, at most 64. A commit without records and removals only stores their results.
 	Completed []*CompletedOperation `protobuf:"bytes,7,rep,name=completed,proto3" json:"completed,omitempty"`
 	// Locks that must be held when the commit is applied, at most 16. Otherwise it is refused with FENCED.
 	Locks []*HeldLock `protobuf:"bytes,8,rep,name=locks,proto3" json:"locks,omitempty"`

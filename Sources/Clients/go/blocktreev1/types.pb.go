@@ -259,7 +259,8 @@ func (*SpaceLimit_Directory) isSpaceLimit_Scope() {}
 func (*SpaceLimit_Owner) isSpaceLimit_Scope() {}
 
 // Identifies a change, so that a retry does not apply it again: the answer to a retry is that of the first attempt.
-// Without an id, a client that gets no answer cannot know whether the change was applied.
+// Without an id, a client that gets no answer cannot know whether the change was applied. Refusals are not stored; see
+// FilesystemService.CancelOperation.
 type OperationId struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache

@@ -13,10 +13,11 @@ from ._paths import common_parent
 from ._router import Router
 from .v1.types_pb2 import OperationId
 
-# Calls without an operation id that change nothing, so that retries are safe.
+# Calls without an operation id that change no file, so that retries are safe.
 READING = {
     "/blocktree.v1.FilesystemService/" + name
     for name in [
+        "CancelOperation",
         "FindFileLock",
         "KeepFiles",
         "List",
