@@ -88,8 +88,12 @@ extension Blocktree_V1_BackupService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-        /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-        /// > header says which log entry the backup ends with.
+        /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+        /// > backup has every commit that was acknowledged before the call.
+        /// > 
+        /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+        /// > backup ends with.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -168,8 +172,12 @@ extension Blocktree_V1_BackupService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-        /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-        /// > header says which log entry the backup ends with.
+        /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+        /// > backup has every commit that was acknowledged before the call.
+        /// > 
+        /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+        /// > backup ends with.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -246,8 +254,12 @@ extension Blocktree_V1_BackupService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-        /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-        /// > header says which log entry the backup ends with.
+        /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+        /// > backup has every commit that was acknowledged before the call.
+        /// > 
+        /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+        /// > backup ends with.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -412,8 +424,12 @@ extension Blocktree_V1_BackupService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-        /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-        /// > header says which log entry the backup ends with.
+        /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+        /// > backup has every commit that was acknowledged before the call.
+        /// > 
+        /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+        /// > backup ends with.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -510,8 +526,12 @@ extension Blocktree_V1_BackupService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-        /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-        /// > header says which log entry the backup ends with.
+        /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+        /// > backup has every commit that was acknowledged before the call.
+        /// > 
+        /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+        /// > backup ends with.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -609,8 +629,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-    /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-    /// > header says which log entry the backup ends with.
+    /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+    /// > backup has every commit that was acknowledged before the call.
+    /// > 
+    /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+    /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+    /// > backup ends with.
     /// > 
     /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
     /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
@@ -697,8 +721,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Sends all data of the cluster, as of one log entry: the last one that the answering member has applied. Every
-    /// > member answers, even if it does not lead, or has lost contact with the others. It may lack the latest commits; the
-    /// > header says which log entry the backup ends with.
+    /// > member answers, even if it does not lead. It first tries for 5 seconds to catch up with the leader, so that the
+    /// > backup has every commit that was acknowledged before the call.
+    /// > 
+    /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
+    /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
+    /// > backup ends with.
     /// > 
     /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
     /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.

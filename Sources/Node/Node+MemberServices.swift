@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import GRPCCore
 internal import Inodes
+internal import Logging
 internal import NIOPosix
 internal import Raft
 internal import Replication
@@ -44,7 +45,9 @@ extension Node {
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
       },
-      BackupServiceHandler(cluster),
+      BackupServiceHandler(cluster) { [logger = self.logger] in
+        logger.warning("a backup may lack recent changes: this process could not catch up with a leader in time")
+      },
       MemberServiceHandler(configuration, receiver: parts.inbox.callbacks),
       self.snapshotReceiver(
         parts.storage.storeLocation, context.end, snapshots, parts.incarnations,

@@ -10,12 +10,14 @@ private import Synchronization
 internal import Transport
 internal import Trust
 
-/// The gRPC backup service: streams everything that this member has applied, without blocking other calls.
+/// The gRPC backup service: lets this member catch up, then streams everything that it has applied, without blocking
+/// other calls.
 ///
 /// A call holds at most two pages of about ``SnapshotLimits/diskBatchByteCount`` in memory, besides the stream's own
 /// buffers. `backupPieces` also holds the pieces of one offer.
 package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServiceProtocol {
   private let cluster: SectorCluster
+  private let onStaleBackup: @Sendable () -> Void
   private let backupLock = BackupLock()
 
   /// A client that reads nothing for this long is disconnected: while its snapshot is open, the disk fills up.
@@ -24,7 +26,15 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   /// Interval between checks that the caller may still make backups.
   private static let permissionCheckInterval = Duration.seconds(2)
 
-  package init(_ cluster: SectorCluster) { self.cluster = cluster }
+  /// How long a member tries to catch up before a backup. Enough for several elections.
+  private static let catchUpTimeout = Duration.seconds(5)
+
+  /// - Parameter onStaleBackup: called before a backup that may lack recent changes, because this member could not
+  ///   catch up.
+  package init(_ cluster: SectorCluster, onStaleBackup: @escaping @Sendable () -> Void) {
+    self.cluster = cluster
+    self.onStaleBackup = onStaleBackup
+  }
 
   private static func mayBackUp(_ caller: VerifiedCredential, _ cluster: SectorCluster) async throws(SectorError)
     -> Bool
@@ -41,8 +51,8 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     }
   }
 
-  /// Runs `send`. Stops it if the caller may no longer make backups, if it reads nothing for `idleTime`, or if the
-  /// server shuts down.
+  /// Tries to catch up, then runs `send`. Stops if the caller may no longer make backups, if it reads nothing for
+  /// `idleTime`, or if the server shuts down.
   func sendWhilePermittedAndActive(
     _ context: ServerContext, idleTime: Duration,
     _ send: @escaping @Sendable (StalledClientDetector) async throws -> Void
@@ -55,7 +65,11 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     let watch = StalledClientDetector()
     let cluster = self.cluster
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      tasks.addTask { try await send(watch) }
+      tasks.addTask {
+        try await self.catchUp(for: caller)
+        watch.noteActivity()
+        try await send(watch)
+      }
       tasks.addTask {
         // End the stream when the server shuts down. Otherwise the shutdown would wait for the backup.
         try await context.cancellation.cancelled
@@ -75,6 +89,15 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       defer { tasks.cancelAll() }
       try await tasks.next()
     }
+  }
+
+  /// Tries to apply all acknowledged commits. After a restart, a member has only the state of its last checkpoint until
+  /// it learns the commit index. If no leader answers, the backup is still made: this may be the last copy of the data.
+  private func catchUp(for caller: VerifiedCredential) async throws {
+    let isCurrent = try await self.cluster.catchUp(within: Self.catchUpTimeout)
+    // The entries that were just applied may have revoked the permission.
+    guard try await Self.mayBackUp(caller, self.cluster) else { throw SectorError.permissionDenied }
+    if !isCurrent { self.onStaleBackup() }
   }
 
   private func send(to response: RPCWriter<Blocktree_V1_BackupResponse>, _ watch: StalledClientDetector) async throws {

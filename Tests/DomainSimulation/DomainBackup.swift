@@ -11,22 +11,36 @@ final class DomainBackup: DomainChange {
   private let owner: Person
   private let transcript: Transcript
   private let random = WorldRandom()
-  /// When the backup was complete; nil if there is none.
-  private let end = Mutex<UInt64?>(nil)
+  /// The moments whose state the backup may have; nil if there is no backup.
+  private let period = Mutex<ClosedRange<UInt64>?>(nil)
 
   private static let path = "backup"
   private static let attemptsMax = 3
   private static let copiedFilesMax = 2
   private static let timeout = Duration.seconds(100)
+  /// A backup that takes less time is current: a member tries for 5 seconds to catch up before it sends stale data.
+  private static let currentBackupDuration = Duration.seconds(4)
+  /// Enough for a checkpoint without faults.
+  private static let checkpointDuration = Duration.seconds(1)
 
   init(_ cluster: SimulatedCluster, _ supervisor: Supervisor, _ people: [Person], _ transcript: Transcript) {
     (self.cluster, self.supervisor, self.transcript) = (cluster, supervisor, transcript)
     self.owner = Person.first(.owner, among: people)
   }
 
+  /// Makes each member write a checkpoint. Call this before work and faults begin.
+  ///
+  /// A stale backup can be as old as a member's last checkpoint, and the history does not include the warm-up.
+  func prepare() async throws {
+    let recovery = RecoveryCheck(owner: self.owner, transcript: self.transcript)
+    try await recovery.causeCheckpoints(byAdding: "newcomer-before-backup")
+    await recovery.waitForHealth()
+    await WorldTime.pass(Self.checkpointDuration)
+  }
+
   func run(during work: Workload, hasFaults _: Bool) async throws {
     // An interrupted backup is not retried by the client.
-    for _ in 0..<Self.attemptsMax where self.end.withLock({ $0 }) == nil {
+    for _ in 0..<Self.attemptsMax where self.period.withLock({ $0 }) == nil {
       await WorldTime.pass(self.random.duration(0...1000))
       try await self.makeBackup(during: work)
     }
@@ -34,6 +48,7 @@ final class DomainBackup: DomainChange {
 
   private func makeBackup(during work: Workload) async throws {
     try await self.transcript.attempt("make a backup", on: "cluster", by: self.owner) {
+      let (request, began) = (work.moment, WorldTime.now)
       let backup = Task { _ = try await self.owner.client.cluster.backup(toFile: Self.path) }
       let alarm = Task {
         try await Task.sleep(for: Self.timeout)
@@ -43,15 +58,16 @@ final class DomainBackup: DomainChange {
       do { try await backup.value } catch is CancellationError {
         return self.transcript.report("the backup has not ended after \(Self.timeout)", on: "cluster")
       }
-      let end = work.moment
-      self.end.withLock { $0 = end }
+      let isCurrent = WorldTime.now - began < Self.currentBackupDuration
+      let period = (isCurrent ? request : 0)...work.moment
+      self.period.withLock { $0 = period }
     }
   }
 
   /// Restores the backup, if there is one, and notes all files in it.
   func check(after work: Workload) async throws {
     // A backup can name a process that was removed later.
-    guard let end = self.end.withLock({ $0 }), self.cluster.canGrow else { return }
+    guard let period = self.period.withLock({ $0 }), self.cluster.canGrow else { return }
     let event = self.transcript.begin("lose the disks, and restore the backup", by: "check", on: "cluster")
     try await self.supervisor.restartAll {
       // Without its data, a process joins the restored one. With its data, it must discard them first.
@@ -63,7 +79,7 @@ final class DomainBackup: DomainChange {
     try await Person.withNewClient(of: self.owner) { owner in
       await RecoveryCheck(owner: owner, transcript: self.transcript).waitForHealth()
       try await self.transcript.attempt("use the restored domain", on: "cluster", by: owner) {
-        let files = try await work.noteFormerFiles(owner, until: end)
+        let files = try await work.noteFormerFiles(owner, during: period)
         try await owner.client.makeDirectory("/restored")
         var random = self.random
         let chosen = files.sorted { $0.key.description < $1.key.description }.shuffled(using: &random)

@@ -61,9 +61,14 @@ final class Observations<Kind: Model>: Sendable where Kind.Input: Sendable, Kind
   /// Numbers the present moment.
   func nextTick() -> UInt64 { self.state.withLock { $0.nextTick() } }
 
-  /// Notes an operation that took effect at any moment before `end`.
-  func note(_ input: Kind.Input, _ output: Kind.Output, on key: String, by person: Person, until end: UInt64) {
-    self.state.withLock { _ = $0.history.add(input, output, on: key, by: person.role.rawValue, from: 0, to: end) }
+  /// Notes an operation that took effect at any moment of a period.
+  func note(
+    _ input: Kind.Input, _ output: Kind.Output, on key: String, by person: Person, during period: ClosedRange<UInt64>
+  ) {
+    self.state.withLock {
+      _ = $0.history.add(
+        input, output, on: key, by: person.role.rawValue, from: period.lowerBound, to: period.upperBound)
+    }
   }
 
   private func invoke(

@@ -25,6 +25,15 @@ struct RecoveryCheck: Sendable {
     }
   }
 
+  /// Adds a person. The log of a world is too short for a checkpoint, but each member writes one when it applies a new
+  /// credential.
+  func causeCheckpoints(byAdding name: String) async throws {
+    let request = try Profile.makeKeysAndRequest(at: name)
+    try await self.transcript.attempt("add a person, which causes checkpoints", on: "cluster", by: self.owner) {
+      _ = try await self.owner.client.issueCredential(.user, at: "/\(name)", request: request)
+    }
+  }
+
   /// Lets each member lead, and runs `body` with its name. A leader reads its own store.
   func withEachLeader(_ body: () async throws -> Void) async throws {
     for member in 1...SimulatedCluster.memberCount {

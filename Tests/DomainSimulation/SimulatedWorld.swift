@@ -75,7 +75,10 @@ package struct SimulatedWorld: Sendable {
     switch seed % 25 {
     case 1, 14: try await self.run(supervisor, QuotaWork(self.people, self.transcript))
     case 2, 15: try await self.run(supervisor, try KeptFolderWork(self.people, self.transcript))
-    case 3: try await self.run(supervisor, DomainBackup(self.cluster, supervisor, self.people, self.transcript))
+    case 3:
+      let backup = DomainBackup(self.cluster, supervisor, self.people, self.transcript)
+      try await backup.prepare()
+      try await self.run(supervisor, backup)
     case 4, 16:
       try await self.cluster.enroll(self.cluster.site)
       try await self.run(supervisor, Delegation(self.cluster, self.people, self.transcript))

@@ -225,18 +225,20 @@ struct Workload: Sendable {
   /// Requires that the trash has kept everything.
   func checkTrash() async throws { try await self.trash.check(by: self.person(.owner)) }
 
-  /// The present moment, for ``noteFormerFiles(_:until:)``.
+  /// The present moment, for ``noteFormerFiles(_:during:)``.
   var moment: UInt64 { self.files.nextTick() }
 
-  /// Notes what a person has read in a copy of the domain, which was made at one moment before `end`.
+  /// Notes what a person has read in a copy of the domain, which was made at one moment of a period.
   ///
   /// - Returns: the values in each file.
-  func noteFormerFiles(_ person: Person, until end: UInt64) async throws -> [TreeModel.FilePath: [UInt64]] {
+  func noteFormerFiles(_ person: Person, during period: ClosedRange<UInt64>) async throws -> [TreeModel.FilePath:
+    [UInt64]]
+  {
     var files: [TreeModel.FilePath: [UInt64]] = [:]
     for group in Set(SharedDirectory.allCases.map { $0.group[0] }).sorted(by: { $0.rawValue < $1.rawValue }) {
       let input = TreeModel.Input.readAll(group.rawValue)
       let output = try await person.client.perform(input)
-      self.files.note(input, output, on: group.rawValue, by: person, until: end)
+      self.files.note(input, output, on: group.rawValue, by: person, during: period)
       if case .contents(let contents) = output { files.merge(contents) { first, _ in first } }
     }
     return files

@@ -95,6 +95,63 @@ struct BackupServiceTests {
     }
   }
 
+  @Test("A backup that is requested right after a restart of all members has every acknowledged commit")
+  func afterRestart() async throws {
+    try await withService { service in
+      let test = service.test
+      var file = try await test.makeFile(sectors: [0: sector(1)])
+      let directories = try await self.copyToPair(service)
+      try file.write([0: sector(2)])
+      let commit = try file.commit(by: test.domain.node)
+      let (id, version) = (file.fileID, file.version)
+      let acknowledged = try await MemberPair.with(directories, in: test.domain) { pair in
+        pair.connect()
+        try await eventually {
+          // Only the leader accepts the commit.
+          for member in pair.members { _ = try? await member.perform(commit, by: test.domain.node.credential) }
+          return (try? await pair.members[0].record(id))?.version == version
+        }
+        return pair.members[0].store.appliedIndex.rawValue
+      }
+      try await MemberPair.with(directories, in: test.domain) { pair in
+        let member = pair.members[0]
+        try #require(member.store.appliedIndex.rawValue < acknowledged)
+        try await TestServer.with(member, as: test.domain.node, in: test.domain) { server in
+          async let backup = TestService(test: test, server: server).backup(as: test.domain.ann)
+          // Let the request arrive before the members can elect a leader.
+          try await Task.sleep(for: .milliseconds(500))
+          pair.connect()
+          let responses = try await backup
+          let header = try #require(responses.first?.header)
+          #expect(header.index >= acknowledged)
+          let restored = try await self.restore(self.items(responses), header, to: test.directory + "/restored", test)
+          defer { restored.store.stopWithoutCheckpoint() }
+          #expect(try await restored.record(id)?.version == version)
+        }
+      }
+    }
+  }
+
+  @Test("A member without a majority sends a backup, and reports that it may lack recent changes")
+  func withoutMajority() async throws {
+    try await withService { service in
+      let test = service.test
+      let reportCount = Mutex(0)
+      let report: @Sendable () -> Void = { reportCount.withLock { $0 += 1 } }
+      try await MemberPair.with(self.copyToPair(service), in: test.domain) { pair in
+        try await TestServer.with(pair.members[0], as: test.domain.node, in: test.domain, onStaleBackup: report) {
+          let isolated = TestService(test: test, server: $0)
+          #expect(try await isolated.backup(as: test.domain.ann).last?.hasTrailer == true)
+          #expect(reportCount.withLock { $0 } == 1)
+          pair.connect()
+          try await eventually { (try? await pair.members[0].waitUntilCurrent()) != nil }
+          #expect(try await isolated.backup(as: test.domain.ann).last?.hasTrailer == true)
+          #expect(reportCount.withLock { $0 } == 1)
+        }
+      }
+    }
+  }
+
   @Test("One backup runs at a time, and the next one can start however the first one ended")
   func oneAtATime() async throws {
     try await withService { service in
@@ -227,15 +284,29 @@ struct BackupServiceTests {
     return items
   }
 
-  /// Restores a backup as a group of one member.
-  private func restore(
-    _ items: [[UInt8]], _ header: Blocktree_V1_BackupHeader, to directory: String, _ test: InProcessCluster
-  ) async throws -> SectorCluster {
+  /// Copies the service's data to the stores of a ``MemberPair``, and returns their directories.
+  private func copyToPair(_ service: TestService) async throws -> [String] {
+    let responses = try await service.backup(as: service.test.domain.ann)
+    let header = try #require(responses.first?.header)
+    let directories = ["/first", "/second"].map { service.test.directory + $0 }
+    for directory in directories { try self.makeStore(self.items(responses), header, at: directory) }
+    try await MemberPair.join(directories, term: header.term + 1_000)
+    return directories
+  }
+
+  private func makeStore(_ items: [[UInt8]], _ header: Blocktree_V1_BackupHeader, at directory: String) throws {
     let snapshot = try StoreFromSnapshotBuilder.beginOrResume(
       at: directory, InProcessCluster.configuration(), index: StoreLogIndex(header.index), term: header.term)
     try snapshot.add(items.map { try #require(SnapshotItem(encoded: $0)) })
     try snapshot.finish(hardState: LogTermAndVote(term: header.term + 1_000))
     snapshot.releaseDirectory()
+  }
+
+  /// Restores a backup as a group of one member.
+  private func restore(
+    _ items: [[UInt8]], _ header: Blocktree_V1_BackupHeader, to directory: String, _ test: InProcessCluster
+  ) async throws -> SectorCluster {
+    try self.makeStore(items, header, at: directory)
     let alone = try SectorStore.open(at: directory, InProcessCluster.configuration())
     let credentials = try SectorCluster.credentials(of: alone)
     #expect(credentials.isSectorHost(test.domain.node.credential))

@@ -38,12 +38,13 @@ struct TestServer: Sendable {
   /// Runs a service in this process while `body` runs.
   static func with(
     _ group: SectorCluster, as node: TestPrincipal, in domain: InhabitedDomain,
+    onStaleBackup: @escaping @Sendable () -> Void = {},
     _ body: (TestServer) async throws -> Void
   ) async throws {
     let security = try TransportSecurity(
       root: domain.root, identity: .init(chain: node.credential.chain, key: node.key))
     try await withServices(
-      [SectorServiceHandler(group), BackupServiceHandler(group)], security,
+      [SectorServiceHandler(group), BackupServiceHandler(group, onStaleBackup: onStaleBackup)], security,
       directMethods: SectorServiceHandler.directMethods
     ) { address in
       try await body(TestServer(domain: domain, address: address))

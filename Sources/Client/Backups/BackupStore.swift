@@ -137,6 +137,8 @@ package struct BackupStore: Sendable {
 
   /// Adds a backup of the current state of a cluster. Call this inside ``withLock(_:)``.
   ///
+  /// ``ClusterClient/backup(toFile:progress:)`` says when recent changes may be missing.
+  ///
   /// - Parameter progress: called with the number of bytes of the backup that were processed. Must not block.
   package func add(
     _ cluster: ClusterClient, progress: (@Sendable (UInt64) -> Void)? = nil

@@ -8,7 +8,11 @@ internal import Transport
 
 extension ClusterClient {
   /// Copies all data of the cluster, as of one moment, to a local file. The cluster stays in use. The first process
-  /// that is reached sends the data; if it is not up to date, the latest changes are missing.
+  /// that is reached sends the data.
+  ///
+  /// The backup has every change that was acknowledged before the call, unless that process cannot catch up with a
+  /// leader within 5 seconds. Then the process logs a warning and sends the data that it has, which may lack recent
+  /// changes.
   ///
   /// The data goes to a temporary file with mode 0600, which gets its final name once the data is durable. An
   /// interrupted transfer leaves no file, and is not retried. Encrypted data stays encrypted. The backup contains no
