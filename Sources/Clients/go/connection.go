@@ -34,6 +34,7 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 	if number != nil && !message.ProtoReflect().Has(number) {
 		operation.isRepeatable = true
 		operation.numbering = func(cluster *cluster) *numbering { return &cluster.changes }
+		operation.canCancel = strings.HasPrefix(method, "/blocktree.v1.FilesystemService/")
 	}
 	return c.perform(ctx, operation, func(a *attempt) error {
 		sent := message

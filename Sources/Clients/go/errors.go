@@ -150,6 +150,12 @@ func (e *Error) isUndone() bool {
 	return e.isUnknownCall()
 }
 
+// isRefusal reports whether a process has refused the request itself, so that retries would not help.
+func (e *Error) isRefusal() bool {
+	return e.Reason != "" && !e.isUndone() && e.Code != codes.Unavailable && e.Code != codes.DeadlineExceeded &&
+		e.Code != codes.Canceled
+}
+
 // isLasting reports whether waiting does not help once all processes of a cluster have said the same.
 func (e *Error) isLasting() bool {
 	return e.Reason == reasonParentUnreachable || e.Reason == reasonCredentialRefused || e.isUnknownCall()

@@ -37,6 +37,8 @@ type operation struct {
 	isRepeatable bool
 	// Where its id comes from; nil if it takes none.
 	numbering func(*cluster) *numbering
+	// Whether CancelOperation applies: the filesystem service performs the operation, with an id from numbering.
+	canCancel bool
 }
 
 // An attempt is one call for an operation, to one process.
@@ -76,15 +78,15 @@ func (c *Client) perform(ctx context.Context, operation operation, try func(*att
 	if err := c.begin(); err != nil {
 		return err
 	}
-	err := c.search(ctx, operation, try)
+	s := &search{client: c, operation: operation, cluster: c.route(operation.path), asked: map[*process]bool{}}
+	err := s.run(ctx, try)
 	if failure, ok := err.(*Error); ok {
 		failure.subject = operation.subject
 	}
 	return err
 }
 
-func (c *Client) search(ctx context.Context, operation operation, try func(*attempt) error) error {
-	s := &search{client: c, operation: operation, cluster: c.route(operation.path), asked: map[*process]bool{}}
+func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 	for {
 		process, err := s.next(ctx)
 		if err != nil {
@@ -97,7 +99,7 @@ func (c *Client) search(ctx context.Context, operation operation, try func(*atte
 		}
 		if err == nil {
 			s.cluster.prefer(process)
-			c.learnMembers(s.cluster, attempt.ClientConn)
+			s.client.learnMembers(s.cluster, attempt.ClientConn)
 			return nil
 		}
 		if attempt.isFinal {
@@ -106,10 +108,46 @@ func (c *Client) search(ctx context.Context, operation operation, try func(*atte
 		if s.end.IsZero() || time.Since(start) > patience {
 			s.end = time.Now().Add(patience)
 		}
-		if err := s.failed(ctx, process, attempt, newError(err)); err != nil {
+		failure := newError(err)
+		err = s.failed(ctx, process, attempt, failure)
+		if err != nil && s.canCancel && s.isUncertain && failure.isRefusal() && failure.Reason != reasonSessionUnknown {
+			s.canCancel = false
+			s.cluster.prefer(process)
+			err = s.cancel(ctx, failure)
+		}
+		if err != nil {
 			return err
 		}
 	}
+}
+
+// cancel prevents an attempt without an answer from succeeding after its retry was refused. It returns the error to
+// report, or nil if the operation was applied meanwhile: then another retry gets its answer.
+func (s *search) cancel(ctx context.Context, refusal *Error) error {
+	// Only this cluster knows the session, so the cancellation is uncertain from the start and never leaves it.
+	cancellation := &search{
+		client: s.client, operation: operation{path: s.path, isChange: true, isRepeatable: true}, cluster: s.cluster,
+		asked: map[*process]bool{}, isUncertain: true,
+	}
+	var answer *blocktreev1.CancelOperationResponse
+	err := cancellation.run(ctx, func(a *attempt) (err error) {
+		files := blocktreev1.NewFilesystemServiceClient(a.ClientConn)
+		answer, err = files.CancelOperation(ctx, &blocktreev1.CancelOperationRequest{Cancelled: s.id})
+		// Do not wait for a process of a later release.
+		a.isFinal = err != nil && newError(err).isUnknownCall()
+		return err
+	})
+	if err != nil {
+		// Earlier releases cannot cancel. Neither can a caller that has lost its session or its credential.
+		failure := newError(err)
+		if !failure.isUnknownCall() && !failure.isRefusal() && failure.Reason != reasonCredentialRefused {
+			return failure
+		}
+	}
+	if answer.GetWasApplied() {
+		return nil
+	}
+	return refusal
 }
 
 // next returns the process to ask now. When each was asked, it waits, and begins anew.

@@ -37,7 +37,9 @@ func (c *Client) upload(
 	var info *blocktreev1.FileInfo
 	// The id with which the whole file was sent.
 	var sent *blocktreev1.OperationId
-	operation := operation{path: path, subject: path, isChange: true, isRepeatable: true, numbering: numbering}
+	operation := operation{
+		path: path, subject: path, isChange: true, isRepeatable: true, numbering: numbering, canCancel: true,
+	}
 	err := c.perform(ctx, operation, func(a *attempt) error {
 		if err := repeated.restart(); err != nil {
 			a.isFinal = true

@@ -14,6 +14,8 @@ import threading
 import blocktree
 import grpc
 from blocktree._cluster import Connection
+from blocktree._router import Router
+from blocktree._stubs import FollowingChannel
 from blocktree._watch import watch
 from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1 import types_pb2 as types
@@ -180,6 +182,14 @@ def watches_a_directory(scene):
         fails(blocktree.NotFound, "NOT_FOUND", lambda: next(domain.watch("/watched/none")))
 
 
+def abort(context, code, reason):
+    """Ends a call with an error, as a process does."""
+    status = status_pb2.Status(code=code.value[0], message="The call failed.")
+    status.details.add().Pack(error_details_pb2.ErrorInfo(domain="blocktree", reason=reason))
+    context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+    context.abort(code, status.message)
+
+
 class BusyProcess(FilesystemServiceServicer):
     """Ends each watch after one change, because it has too much to do."""
 
@@ -190,10 +200,7 @@ class BusyProcess(FilesystemServiceServicer):
         self.requests.append(request)
         event = fs.WatchEvent(kind=fs.WATCH_EVENT_KIND_CREATED, path=f"{request.path}/file")
         yield fs.WatchResponse(events=[event], position=b"%d" % len(self.requests))
-        status = status_pb2.Status(code=grpc.StatusCode.RESOURCE_EXHAUSTED.value[0], message="Too much to do.")
-        status.details.add().Pack(error_details_pb2.ErrorInfo(domain="blocktree", reason="BUSY"))
-        context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
-        context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, status.message)
+        abort(context, grpc.StatusCode.RESOURCE_EXHAUSTED, "BUSY")
 
 
 @check
@@ -205,18 +212,90 @@ def continues_a_watch_that_a_busy_process_has_ended(_):
     server.start()
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
 
-        class Router:
+        class LinkRouter:
             """Knows only this process, to which a symbolic link leads."""
 
             def call(self, path, send, timeout):
                 return send(Connection(channel), "/target", None, timeout)
 
-        reports = watch(Router(), 30, "/link", recursive=False, position=b"")
+        reports = watch(LinkRouter(), 30, "/link", recursive=False, position=b"")
         found = [next(reports) for _ in range(3)]
         reports.close()
     server.stop(None)
     same([request.position for request in process.requests], [b"", b"1", b"2"])
     same([event.path for report in found for event in report.events], ["/link/file"] * 3)
+
+
+class ScriptedProcess(FilesystemServiceServicer):
+    """Answers calls from a list of responses and errors, and records the calls with their operation ids."""
+
+    def __init__(self, answers):
+        self.answers = list(answers)
+        self.calls = []
+
+    def OpenSession(self, request, context):
+        return fs.FilesystemServiceOpenSessionResponse(session=bytes(16))
+
+    def MakeDirectory(self, request, context):
+        return self.answer("make", request.operation, context)
+
+    def CancelOperation(self, request, context):
+        return self.answer("cancel", request.cancelled, context)
+
+    def answer(self, name, operation, context):
+        self.calls.append((name, operation.sequence))
+        answer = self.answers.pop(0)
+        return abort(context, *answer) if isinstance(answer, tuple) else answer
+
+    def make_directory(self, operation):
+        """Calls this process through the package. Returns the error's reason and `may_be_done`, or None."""
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
+        add_FilesystemServiceServicer_to_server(self, server)
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+
+        class Profile:
+            is_anonymous = False
+            processes = {"/process": [f"127.0.0.1:{port}"]}
+
+            def channel(self, path, address):
+                return grpc.insecure_channel(address)
+
+        router = Router(Profile())
+        try:
+            files = FilesystemServiceStub(FollowingChannel(router, 300))
+            files.MakeDirectory(fs.MakeDirectoryRequest(path="/d", operation=operation))
+            return None
+        except blocktree.Error as error:
+            return error.reason, error.may_be_done
+        finally:
+            router.close()
+            server.stop(None)
+
+
+@check
+def cancels_an_operation_whose_retry_was_refused(_):
+    codes = grpc.StatusCode
+    lost, exists = (codes.UNAVAILABLE, "SHUTTING_DOWN"), (codes.ALREADY_EXISTS, "ALREADY_EXISTS")
+    forgotten, late = (codes.FAILED_PRECONDITION, "SESSION_UNKNOWN"), (codes.DEADLINE_EXCEEDED, "")
+    cancelled, applied = fs.CancelOperationResponse(), fs.CancelOperationResponse(was_applied=True)
+    for answers, calls, outcome in [
+        ([exists], "make", ("ALREADY_EXISTS", False)),
+        ([lost, forgotten], "make make", ("SESSION_UNKNOWN", True)),
+        ([lost, exists, cancelled], "make make cancel", ("ALREADY_EXISTS", False)),
+        ([lost, exists, lost, cancelled], "make make cancel cancel", ("ALREADY_EXISTS", False)),
+        ([lost, exists, applied, fs.MakeDirectoryResponse()], "make make cancel make", None),
+        ([lost, exists, applied, forgotten], "make make cancel make", ("SESSION_UNKNOWN", True)),
+        ([lost, exists, (codes.UNIMPLEMENTED, "")], "make make cancel", ("ALREADY_EXISTS", True)),
+        ([lost, exists, forgotten], "make make cancel", ("ALREADY_EXISTS", True)),
+        ([lost, exists, late], "make make cancel", ("", True)),
+    ]:
+        process = ScriptedProcess(answers)
+        same((process.make_directory(None), process.calls), (outcome, [(name, 1) for name in calls.split()]))
+    # The caller may send its own id again.
+    process = ScriptedProcess([lost, exists])
+    same(process.make_directory(types.OperationId(session=bytes(16), sequence=7)), ("ALREADY_EXISTS", True))
+    same(process.calls, [("make", 7)] * 2)
 
 
 @check

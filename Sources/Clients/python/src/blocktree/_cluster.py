@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import grpc
 
-from ._errors import UNDONE, Error, from_call, is_refusal, make_error, was_not_sent
+from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, was_not_sent
 from ._paths import parent
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -48,6 +48,12 @@ OPEN_SESSION = Method(
     FILES + "OpenSession",
     fs.FilesystemServiceOpenSessionRequest.SerializeToString,
     fs.FilesystemServiceOpenSessionResponse.FromString,
+)
+CANCEL_OPERATION = Method(
+    "unary_unary",
+    FILES + "CancelOperation",
+    fs.CancelOperationRequest.SerializeToString,
+    fs.CancelOperationResponse.FromString,
 )
 FIND = Method(
     "unary_unary",
@@ -319,6 +325,45 @@ class Cluster:
             if session:
                 session.last_use = time.monotonic()
                 self._sessions.append(session)
+
+    def call_or_cancel(
+        self, send: Callable[[Connection, float], Answer], patience: Patience, operation: OperationId
+    ) -> Answer:
+        """Makes a change. Cancels it if its retry is refused, because an earlier attempt could still succeed."""
+        try:
+            return self.call(send, patience, is_repeatable=True)
+        except Error as error:
+            if not error.may_be_done or not is_request_refused(error) or error.reason == "SESSION_UNKNOWN":
+                raise
+            refusal = error
+        try:
+            answer = self._cancel(operation, patience)
+            if answer is not None and answer.was_applied:
+                return self.call(send, patience, is_repeatable=True)
+        except Error as error:
+            error.may_be_done = True
+            raise
+        refusal.may_be_done = answer is None
+        raise refusal
+
+    def _cancel(self, operation: OperationId, patience: Patience) -> fs.CancelOperationResponse | None:
+        """Returns None if the operation cannot be cancelled. Raises Error if no process answers."""
+        request = fs.CancelOperationRequest(cancelled=operation)
+
+        def send(connection: Connection, left: float) -> fs.CancelOperationResponse | None:
+            try:
+                return connection.call(CANCEL_OPERATION)(request, timeout=left)
+            except grpc.RpcError as error:
+                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                    return None  # An earlier release. Do not wait for a process of a later one.
+                raise
+
+        try:
+            return self.call(send, Patience(patience.left), is_repeatable=True)
+        except Error as error:
+            if is_request_refused(error):
+                return None
+            raise
 
     def _open_session(self, patience: Patience) -> bytes:
         request = fs.FilesystemServiceOpenSessionRequest()

@@ -115,6 +115,12 @@ def was_not_sent(error: Error) -> bool:
     return not error.reason and str(error).startswith("failed to connect to all addresses")
 
 
+def is_request_refused(error: Error) -> bool:
+    """Whether a process has refused the request itself, so that retries would not help."""
+    unanswered = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
+    return bool(error.reason) and error.reason not in UNDONE and error.code not in unanswered
+
+
 def is_refusal(error: Error) -> bool:
     """Whether a process has closed the connection because of the caller's certificate."""
     return "TSI_DATA_CORRUPTED" in str(error)

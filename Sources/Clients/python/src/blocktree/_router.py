@@ -146,12 +146,14 @@ class Router:
         changes: bool = False,
         is_transfer: bool = False,
         is_repeatable: bool = True,
+        can_cancel: bool = True,
         common: str | None = None,
     ) -> Answer:
         """Makes a call at the cluster that serves a path.
 
         `send` gets a connection, the path to ask for, an id if the call `changes` something, and the seconds that are
         left, which a transfer does not heed. `common` is the directory above both names, if the call has two.
+        `can_cancel` tells whether `send` passes that id to the filesystem service, which can cancel the change.
         """
         patience = Patience(timeout, is_transfer)
         original = path
@@ -168,6 +170,10 @@ class Router:
                         lambda connection, left: send(connection, path, None, left), patience, is_repeatable
                     )
                 with cluster.operation(patience) as operation:
+                    if operation is not None and is_repeatable and can_cancel:
+                        return cluster.call_or_cancel(
+                            lambda connection, left: send(connection, path, operation, left), patience, operation
+                        )
                     return cluster.call(
                         lambda connection, left: send(connection, path, operation, left),
                         patience,

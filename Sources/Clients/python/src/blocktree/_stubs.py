@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from ._cluster import Connection, Method
+from ._cluster import FILES, Connection, Method
 from ._paths import common_parent
 from ._router import Router
 from .v1.types_pb2 import OperationId
@@ -95,6 +95,7 @@ class FollowingCall:
             self._timeout if timeout is None else timeout,
             changes=shape.is_numbered,
             is_repeatable=shape.is_numbered or method.name in READING,
+            can_cancel=shape.is_numbered and method.name.startswith(FILES) and not request.HasField("operation"),
             common=common_parent(*paths) if len(paths) == 2 else None,
         )
 

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package blocktree
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+)
+
+// A scriptedProcess answers calls from a list of errors, in which nil is a success, and records the calls.
+type scriptedProcess struct {
+	blocktreev1.UnimplementedFilesystemServiceServer
+	wasApplied bool
+
+	mutex   sync.Mutex
+	answers []error
+	calls   []string
+}
+
+func (p *scriptedProcess) answer(name string, id *blocktreev1.OperationId) error {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.calls = append(p.calls, name)
+	if len(p.calls) > len(p.answers) || id.GetSequence() != 1 {
+		return &Error{Code: codes.Internal, Message: "unexpected call"}
+	}
+	return p.answers[len(p.calls)-1]
+}
+
+func (p *scriptedProcess) OpenSession(
+	context.Context, *blocktreev1.FilesystemServiceOpenSessionRequest,
+) (*blocktreev1.FilesystemServiceOpenSessionResponse, error) {
+	return &blocktreev1.FilesystemServiceOpenSessionResponse{Session: make([]byte, 16)}, nil
+}
+
+func (p *scriptedProcess) MakeDirectory(
+	_ context.Context, request *blocktreev1.MakeDirectoryRequest,
+) (*blocktreev1.MakeDirectoryResponse, error) {
+	return &blocktreev1.MakeDirectoryResponse{}, p.answer("make", request.Operation)
+}
+
+func (p *scriptedProcess) Write(stream blocktreev1.FilesystemService_WriteServer) error {
+	request, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	return p.answer("write", request.GetHeader().GetOperation())
+}
+
+func (p *scriptedProcess) CancelOperation(
+	_ context.Context, request *blocktreev1.CancelOperationRequest,
+) (*blocktreev1.CancelOperationResponse, error) {
+	return &blocktreev1.CancelOperationResponse{WasApplied: p.wasApplied}, p.answer("cancel", request.Cancelled)
+}
+
+// client starts the process on loopback without TLS, and returns a client that knows only this process.
+func (p *scriptedProcess) client(t *testing.T) *Client {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	server := grpc.NewServer()
+	blocktreev1.RegisterFilesystemServiceServer(server, p)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	connection, err := grpc.Dial(listener.Addr().String(), grpc.WithInsecure())
+	must(t, err)
+	t.Cleanup(func() { connection.Close() })
+	root := newCluster("/")
+	root.isHome = true
+	anonymous := &profile{folder: t.TempDir()}
+	root.add(&process{path: "/process", profile: anonymous, connection: connection})
+	return &Client{Processes: []Process{{Path: "/process"}}, profile: anonymous, clusters: map[string]*cluster{"/": root}}
+}
+
+func TestRefusedRetries(t *testing.T) {
+	lost := &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}
+	exists := &Error{Code: codes.AlreadyExists, Reason: reasonAlreadyExists}
+	forgotten := &Error{Code: codes.FailedPrecondition, Reason: reasonSessionUnknown}
+	unknown, late := &Error{Code: codes.Unimplemented}, &Error{Code: codes.DeadlineExceeded}
+	for _, expected := range []struct {
+		answers    []error
+		wasApplied bool
+		calls      string
+		code       codes.Code
+	}{
+		{[]error{exists}, false, "make", exists.Code},
+		{[]error{lost, forgotten}, false, "make make", forgotten.Code},
+		{[]error{lost, exists, nil}, false, "make make cancel", exists.Code},
+		{[]error{lost, exists, nil}, false, "write write cancel", exists.Code},
+		{[]error{lost, exists, lost, nil}, false, "make make cancel cancel", exists.Code},
+		{[]error{lost, exists, nil, nil}, true, "make make cancel make", codes.OK},
+		{[]error{lost, exists, nil, exists}, true, "make make cancel make", exists.Code},
+		{[]error{lost, exists, unknown}, false, "make make cancel", exists.Code},
+		{[]error{lost, exists, forgotten}, false, "make make cancel", exists.Code},
+		{[]error{lost, exists, late}, false, "make make cancel", late.Code},
+	} {
+		process := &scriptedProcess{answers: expected.answers, wasApplied: expected.wasApplied}
+		var err error
+		if client := process.client(t); strings.HasPrefix(expected.calls, "write") {
+			_, err = client.Upload(limited(t), "/file", strings.NewReader("text"))
+		} else {
+			err = client.Mkdir(limited(t), "/directory")
+		}
+		process.mutex.Lock()
+		calls := strings.Join(process.calls, " ")
+		process.mutex.Unlock()
+		if calls != expected.calls || newError(err).Code != expected.code {
+			t.Errorf("%+v: the calls are %q, and the result is %v", expected, calls, err)
+		}
+	}
+}
