@@ -145,7 +145,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       }
       return tally.trailer(of: self.cluster.generation)
     } catch let error as StoreError {
-      throw self.cluster.error(error)
+      throw self.cluster.errorNamingDamage(error)
     }
   }
 
@@ -165,7 +165,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         pieces.map { Digest32(sha256: $0) }
       }
     } catch {
-      throw self.cluster.error(error)
+      throw self.cluster.errorNamingDamage(error)
     }
   }
 

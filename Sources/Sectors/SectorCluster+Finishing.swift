@@ -133,7 +133,7 @@ extension SectorCluster {
       refusal = error
     }
     do throws(SectorError) {
-      if let refusal, !Self.mayBeRepeatedOperation(refusal) { throw SectorError(refusal, generation: self.generation) }
+      if let refusal, !Self.mayBeRepeatedOperation(refusal) { throw self.error(refusal) }
       if let result = try await self.operationResult(of: operation, in: session, ownedBy: nil) {
         return .success(.repeated(result))
       }
@@ -141,7 +141,7 @@ extension SectorCluster {
       return .failure(error)
     }
     guard let refusal else { return .failure(.operationTooOld) }
-    return .failure(await self.waitForConflictingChange(SectorError(refusal, generation: self.generation)))
+    return .failure(await self.waitForConflictingChange(self.error(refusal)))
   }
 
   /// After a conflict, the caller reads again. So wait until the conflicting change is durable and readable.

@@ -186,8 +186,19 @@ extension SectorCluster {
     .init(key: self.memberFactKey(member), value: path.bytes)
   }
 
-  /// Translates an error of the store or the replica. Adds the present leader if known.
+  /// Translates an error of the store or the replica. Damage of the index is `notServing` if another member votes: that
+  /// member has its own index, so the caller must try there.
   func error(_ error: StoreError) -> SectorError {
+    switch error {
+    case .damaged(.index), .damaged(.session), .damaged(.certificate), .damaged(.record), .damaged(.blockMap):
+      if self.replica.status.membership.voters.contains(where: { $0 != self.replica.member }) { return .notServing }
+    default: break
+    }
+    return self.errorNamingDamage(error)
+  }
+
+  /// Like ``error(_:)``, but all damage is `dataLoss`. Adds the present leader if known.
+  func errorNamingDamage(_ error: StoreError) -> SectorError {
     if case .notLeader = error { return .notLeader(self.leader) }
     if case .noSpace = error { return .diskFull(freeBytes: self.store.diskSpaceStatus.freeBytes) }
     return SectorError(error, generation: self.generation)

@@ -123,7 +123,7 @@ extension SectorCluster {
         try store.operationStatus(session, sequence: operation.sequence)
       }
     } catch {
-      throw SectorError(error, generation: self.generation)
+      throw self.error(error)
     }
     switch status {
     case .new: return nil

@@ -402,7 +402,7 @@ extension SectorCluster {
       switch error {
       case .versionGone, .unknownInode:
         throw .conflict(file, current: try await self.possiblyStaleRecord(file)?.version ?? .absent)
-      default: throw SectorError(error, generation: self.generation)
+      default: throw self.error(error)
       }
     }
   }

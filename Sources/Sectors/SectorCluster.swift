@@ -252,12 +252,13 @@ package final class SectorCluster: Sendable {
       inodes = try await store.runOnReaderThread { () throws(StoreError) in try store.inodes(flag: .credential) }
       try Self.noteCredentialFacts(of: store, in: self.credentials)
     } catch {
-      throw SectorError(error, generation: self.generation)
+      throw self.errorNamingDamage(error)
     }
     for inode in inodes {
       let file = FileID(generation: self.generation, inode: InodeNumber(inode))
       do throws(SectorError) {
-        if let record = try await self.possiblyStaleRecord(file) { self.credentials.note(record, at: .zero) }
+        let record = try await self.possiblyStaleRecord(file, translating: self.errorNamingDamage)
+        if let record { self.credentials.note(record, at: .zero) }
       } catch {
         // Skip a damaged credential: only its owner can no longer call.
         guard case .dataLoss = error else { throw error }
@@ -316,6 +317,12 @@ package final class SectorCluster: Sendable {
 
   /// The newest record that this member has applied. Other members may have a newer one.
   package func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
+    try await self.possiblyStaleRecord(file) { self.error($0) }
+  }
+
+  private func possiblyStaleRecord(
+    _ file: FileID, translating translate: (StoreError) -> SectorError
+  ) async throws(SectorError) -> InodeRecord? {
     try self.requireOwnGeneration(file)
     let stored: StoredRecord?
     do throws(StoreError) {
@@ -326,7 +333,7 @@ package final class SectorCluster: Sendable {
         stored = try await store.runOnReaderThread { () throws(StoreError) in try store.record(file.inode.rawValue) }
       }
     } catch {
-      throw SectorError(error, generation: self.generation)
+      throw translate(error)
     }
     guard let stored else { return nil }
     if let known = self.state.withLock({ $0.records.cachedRecord(file.inode, bytes: stored.bytes) }) { return known }
@@ -372,7 +379,7 @@ package final class SectorCluster: Sendable {
       let store = self.store
       stored = try await store.runOnReaderThread { () throws(StoreError) in try store.certificate(key) }
     } catch {
-      throw SectorError(error, generation: self.generation)
+      throw self.error(error)
     }
     guard let stored else { return nil }
     guard Digest32(sha256: stored) == digest, let chain = try? CertificateChain(bytes: stored),
@@ -436,7 +443,7 @@ package final class SectorCluster: Sendable {
   /// Reads consecutive sectors or tree nodes of a version. Heals damaged ones from other members if possible.
   ///
   /// - Throws: `versionGone` if the version is no longer kept; `dataLoss` if the data on disk is damaged and no other
-  ///   member sends a good copy; `notServing` if the disk fails to store or return that copy.
+  ///   member has a good copy; `notServing` if a member cannot be asked, or the disk fails to store or return its copy.
   package func read(
     _ file: FileID, level: Int, indexes: Range<UInt64>, version: Version
   ) async throws(SectorError) -> BlockContents {
@@ -447,7 +454,7 @@ package final class SectorCluster: Sendable {
       return try await self.readHealing(
         inode: file.inode.rawValue, level: UInt8(clamping: level), indexes: indexes, version: version.rawValue)
     } catch {
-      throw SectorError(error, generation: self.generation)
+      throw self.error(error)
     }
   }
 
@@ -456,7 +463,7 @@ package final class SectorCluster: Sendable {
   package func pin(_ file: FileID, version: Version?) throws(SectorError) -> Pin {
     try self.requireOwnGeneration(file)
     do { return try self.store.pin(file.inode.rawValue, version: version?.rawValue) } catch {
-      throw SectorError(error, generation: self.generation)
+      throw self.error(error)
     }
   }
 

@@ -116,6 +116,23 @@ struct SectorHealerTests {
     }
   }
 
+  @Test("A damaged block is not reported as lost while the other members cannot be reached")
+  func unreachableRead() async throws {
+    try await ThreeMembers.with { cluster in
+      let inode = try await cluster.writeFile(sectorCount: 2)
+      try cluster.damage(try #require(try await cluster.read(inode, at: 0)[1]), of: 2)
+      let group = cluster.members[2].group
+      group.setHealer(
+        SectorHealer(
+          store: group.store, peers: { SectorHealer.peers(of: group) }, fetch: { _, _ in throw ConnectionError.closed })
+      )
+      // The second read finds the repair paused.
+      for _ in 0..<2 {
+        await #expect(throws: SectorError.notServing) { _ = try await cluster.read(inode, at: 2) }
+      }
+    }
+  }
+
   @Test("Two reads that repair different blocks do not wait for each other")
   func reads() async throws {
     try await ThreeMembers.with { cluster in

@@ -126,7 +126,9 @@ final class LiveState: Sendable {
   func operationStatus(_ session: SessionID, sequence: UInt64) throws(StoreError) -> OperationStatus {
     if let status = self.state.withLock({ $0.operationStatusInMemory(session, sequence: sequence) }) { return status }
     // A result leaves the layers only after it is in the index.
-    return try self.index.result(session, sequence: sequence).map { .applied(result: $0) } ?? .new
+    let result = try self.reportingDamage { () throws(StoreError) in try self.index.result(session, sequence: sequence)
+    }
+    return result.map { .applied(result: $0) } ?? .new
   }
 
   func certificate(_ digest: Digest) throws(StoreError) -> [UInt8]? {
@@ -155,7 +157,7 @@ final class LiveState: Sendable {
   ) throws(StoreError) -> [UInt64] {
     while true {
       let before = self.state.withLock { $0.checkpointCount }
-      var inodes = Set(try index())
+      var inodes = Set(try self.reportingDamage(index))
       let isComplete = self.state.withLock { state in
         // If at most one layer was written to the index meanwhile, its changes are still in `lastCheckpointedLayer`.
         guard state.checkpointCount <= before + 1 else { return false }

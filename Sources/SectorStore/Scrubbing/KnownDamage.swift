@@ -18,8 +18,13 @@ package struct KnownDamage: Hashable, Sendable {
 
   mutating func note(_ place: DamagePlace) {
     if self.places.contains(place) { return }
-    if self.places.count < Self.placesMax { self.places.append(place) } else { self.omittedCount += 1 }
+    guard self.places.count >= Self.placesMax else { return self.places.append(place) }
+    self.omittedCount += 1
+    // A failing disk fills the report with blocks. They must not hide that the index is damaged, too.
+    if Self.isIndex(place), !self.places.contains(where: Self.isIndex) { self.places[Self.placesMax - 1] = place }
   }
+
+  private static func isIndex(_ place: DamagePlace) -> Bool { if case .index = place { true } else { false } }
 
   mutating func remove(_ place: DamagePlace) { self.places.removeAll { $0 == place } }
 

@@ -49,7 +49,8 @@ extension SectorCluster {
   /// Like `SectorStore.readBlocks`, but heals damaged blocks if possible, and retries.
   ///
   /// - Throws: `failed` instead of `damaged` if another member sent a correct copy that this one cannot store or read
-  ///   again. The data is not lost, so the caller must try another process. The store keeps running.
+  ///   again, or if a member cannot be asked now. The data is not known to be lost, so the caller must try another
+  ///   process. The store keeps running.
   func readHealing(
     inode: UInt64, level: UInt8, indexes: Range<UInt64>, version: UInt64? = nil
   ) async throws(StoreError) -> BlockContents {
@@ -69,7 +70,8 @@ extension SectorCluster {
         let end = min(indexes.upperBound, first + UInt64(RepairLimits.blocksMax))
         let places = (first..<max(end, first + 1)).map { DamagePlace.block(inode: inode, level: level, index: $0) }
         guard await healer.healForRead(places) else {
-          throw places.contains(where: healer.hasFailedToStoreCopy) ? .failed("a block cannot be repaired") : error
+          let mayExist = places.contains { healer.hasFailedToStoreCopy(of: $0) || healer.isPostponed($0) }
+          throw mayExist ? .failed("a block cannot be repaired") : error
         }
         healed.formUnion(places)
       }

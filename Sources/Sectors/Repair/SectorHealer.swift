@@ -50,6 +50,8 @@ package final class SectorHealer: Sendable {
     var retryTimeByPlace: [DamagePlace: ContinuousClock.Instant] = [:]
     /// Places for which the latest attempt received a correct copy, and whether the store could be repaired with it.
     var isRepairedByCopiedPlace: [DamagePlace: Bool] = [:]
+    /// Places for which the latest attempt had to wait, for example for a member that cannot be reached.
+    var postponedPlaces: Set<DamagePlace> = []
     var counts = Counts()
   }
 
@@ -107,6 +109,9 @@ package final class SectorHealer: Sendable {
   func hasFailedToStoreCopy(of place: DamagePlace) -> Bool {
     self.state.withLock { $0.isRepairedByCopiedPlace[place] == false }
   }
+
+  /// Whether the latest attempt to heal this place had to wait, so that a correct copy may still exist.
+  func isPostponed(_ place: DamagePlace) -> Bool { self.state.withLock { $0.postponedPlaces.contains(place) } }
 
   private enum BeginOutcome { case started, alreadyRunning, paused }
 
@@ -174,7 +179,9 @@ package final class SectorHealer: Sendable {
       if state.isRepairedByCopiedPlace.count >= RepairLimits.unhealedPlacesMax {
         state.isRepairedByCopiedPlace.removeAll()
       }
+      if state.postponedPlaces.count >= RepairLimits.unhealedPlacesMax { state.postponedPlaces.removeAll() }
       for (place, result) in results {
+        if case .waits = result { state.postponedPlaces.insert(place) } else { state.postponedPlaces.remove(place) }
         state.isRepairedByCopiedPlace[place] = copied.contains(place) ? result.isWhole : nil
       }
     }
