@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
 internal import Trust
