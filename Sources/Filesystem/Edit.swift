@@ -267,7 +267,7 @@ struct Edit: Sendable {
   /// The draft of an inode that a directory entry names. A new draft is based on the record that this edit has read.
   /// After changing the draft, call `put(_:)`.
   mutating func draft(_ file: FileID) async throws(FilesystemError) -> RecordDraft {
-    if let draft = self.drafts[file], !InjectedServiceFault.forgetEarlierDrafts.isEnabled { return draft }
+    if let draft = self.drafts[file] { return draft }
     guard let record = try await self.originalRecord(file) else {
       throw try await self.damageOrConflict(.dataLoss(file, .missing))
     }

@@ -9,8 +9,7 @@ internal import Raft
 /// fault of the store, the client or the mount. Only programs that were built for tests read it.
 package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   // Faults in reads and commits
-  case readWithoutConfirmation, readAsStaleFollower, ignoreOperationIDs, forgetEarlierDrafts, ignoreExpectedVersions
-  case replaceNewFiles
+  case readWithoutConfirmation, readAsStaleFollower, ignoreOperationIDs, ignoreExpectedVersions, replaceNewFiles
   // Faults in locks
   case forgetLocksOnFailover, restartFencingTokens, endLocksEarly, grantConflictingLocks
   // Faults in leases
