@@ -10,9 +10,20 @@ internal import Raft
 struct DuplicateMemberDetector: Sendable {
   private struct Run: Sendable {
     let number: UInt64
-    /// When the run was first heard from since both runs are known; nil if it was not.
+    /// Since when the run has been heard from without a pause while both runs are known; nil if it was not.
     var firstHeard: ContinuousClock.Instant?
     var lastHeard: ContinuousClock.Instant
+    /// How often the run was heard from again after a pause, while both runs are known.
+    var pauseCount = 0
+
+    mutating func hear(at now: ContinuousClock.Instant) {
+      if self.firstHeard != nil, now - self.lastHeard > DuplicateMemberDetector.runActivityTimeout {
+        self.pauseCount += 1
+        self.firstHeard = nil
+      }
+      self.firstHeard = self.firstHeard ?? now
+      self.lastHeard = now
+    }
   }
 
   private struct RecentRuns: Sendable {
@@ -23,22 +34,22 @@ struct DuplicateMemberDetector: Sendable {
     mutating func acceptsUnlessLaterDuplicate(_ number: UInt64, at now: ContinuousClock.Instant) -> Bool {
       if number == self.refused { return false }
       if let index = self.runs.firstIndex(where: { $0.number == number }) {
-        self.runs[index].lastHeard = now
-        self.runs[index].firstHeard = self.runs[index].firstHeard ?? now
+        self.runs[index].hear(at: now)
       } else {
         if self.runs.count == 2 {
           self.runs.remove(at: self.runs[0].lastHeard <= self.runs[1].lastHeard ? 0 : 1)
         }
         // Earlier messages of the other run say nothing about whether it still runs.
         if !InjectedServiceFault.refuseRestartedMembers.isEnabled {
-          for index in self.runs.indices { self.runs[index].firstHeard = nil }
+          for index in self.runs.indices { (self.runs[index].firstHeard, self.runs[index].pauseCount) = (nil, 0) }
         }
         self.runs.append(.init(number: number, firstHeard: now, lastHeard: now))
       }
       guard self.runs.count == 2,
         self.runs.allSatisfy({ run in
           let end = InjectedServiceFault.refuseRestartedMembers.isEnabled ? now : run.lastHeard
-          return run.firstHeard.map { end - $0 >= DuplicateMemberDetector.observationTime } ?? false
+          let isSteady = run.firstHeard.map { end - $0 >= DuplicateMemberDetector.observationTime } ?? false
+          return (isSteady || run.pauseCount > DuplicateMemberDetector.latePauseCountMax)
             && now - run.lastHeard <= DuplicateMemberDetector.runActivityTimeout
         }),
         let later = self.runs.map(\.number).max()
@@ -49,9 +60,12 @@ struct DuplicateMemberDetector: Sendable {
     }
   }
 
-  /// For how long both runs must be heard from before they count as two processes. The last messages of an ended
-  /// process arrive within a shorter time.
+  /// For how long both runs must be heard from before they count as two processes. The last messages on a stream of an
+  /// ended process arrive within a shorter time.
   static let observationTime = Duration.seconds(3)
+  /// Each stream of an ended process can deliver its last messages at another time. A run that is heard from after more
+  /// pauses than this still runs, and sends rarely.
+  static let latePauseCountMax = MessagePriority.allCases.count
   /// A run heard from within this time is considered to be running.
   static let runActivityTimeout = Duration.seconds(2)
   /// More members than a cluster can have. Beyond this, all entries are dropped.

@@ -51,17 +51,33 @@ struct RunsTests {
     #expect(isOtherHeard)
   }
 
-  @Test("A restarted member is accepted although messages of its former run arrive late")
-  func lateMessages() {
+  @Test(
+    "A restarted member is accepted although messages of its former run arrive late",
+    arguments: [12_000, 13_900, 15_500, 19_000])
+  func lateMessages(secondStreamTime: Int) {
     var runs = DuplicateMemberDetector()
     for time in stride(from: 0, to: 20_000, by: 100) {
       // The process was restarted after five seconds. A cut network delivers its last messages after twelve.
-      let numbers: [UInt64] = time < 5_000 ? [1] : 12_000..<13_000 ~= time ? [1, 2] : [2]
+      let isLate = 12_000..<13_000 ~= time || time == secondStreamTime
+      let numbers: [UInt64] = time < 5_000 ? [1] : isLate ? [1, 2] : [2]
       for number in numbers {
         let isHeard = runs.acceptsUnlessLaterDuplicate(number, of: Self.member, at: self.start + .milliseconds(time))
         #expect(isHeard)
       }
     }
+  }
+
+  @Test("A second process is refused even if both send rarely")
+  func rareMessages() {
+    var runs = DuplicateMemberDetector()
+    var refusals: [UInt64] = []
+    for time in stride(from: 0, to: 60, by: 5) {
+      for number in [1, 2] as [UInt64]
+      where !runs.acceptsUnlessLaterDuplicate(number, of: Self.member, at: self.start + .seconds(time)) {
+        refusals.append(number)
+      }
+    }
+    #expect(Set(refusals) == [2])
   }
 
   @Test("Members of earlier releases, which send no run number, are accepted")
