@@ -116,6 +116,26 @@ struct SectorHealerTests {
     }
   }
 
+  @Test("A block that stays unreadable after a repair is not reported as lost, because no other member was asked")
+  func unrepairedRead() async throws {
+    try await ThreeMembers.with { cluster in
+      let inode = try await cluster.writeFile(sectorCount: 2)
+      let sealed = try #require(try await cluster.read(inode, at: 0)[1])
+      let group = cluster.members[2].group
+      // Repairs look only at the newest version, which is intact.
+      let pin = try group.store.pin(inode.fileID.inode.rawValue)
+      let leader = cluster.members[try await cluster.leader()]
+      var changed = inode
+      let commit = try changed.commit(writing: sector(9), at: 1, by: leader.principal)
+      _ = try await leader.group.perform(commit, by: leader.principal.credential)
+      try await cluster.expectApplied(by: 2)
+      try cluster.damage(sealed, of: 2)
+      group.setHealer(try cluster.healer(of: 2))
+      await #expect(throws: SectorError.notServing) { _ = try await cluster.read(inode, at: 2) }
+      withExtendedLifetime(pin) {}
+    }
+  }
+
   @Test("A damaged block is not reported as lost while the other members cannot be reached")
   func unreachableRead() async throws {
     try await ThreeMembers.with { cluster in

@@ -48,9 +48,9 @@ extension SectorCluster {
 
   /// Like `SectorStore.readBlocks`, but heals damaged blocks if possible, and retries.
   ///
-  /// - Throws: `failed` instead of `damaged` if another member sent a correct copy that this one cannot store or read
-  ///   again, or if a member cannot be asked now. The data is not known to be lost, so the caller must try another
-  ///   process. The store keeps running.
+  /// - Throws: `failed` instead of `damaged` if this member cannot store a correct copy or read it again, or if another
+  ///   member was not asked for one. The data is not known to be lost, so the caller must try another process. The
+  ///   store keeps running.
   func readHealing(
     inode: UInt64, level: UInt8, indexes: Range<UInt64>, version: UInt64? = nil
   ) async throws(StoreError) -> BlockContents {
@@ -64,7 +64,7 @@ extension SectorCluster {
         else { throw error }
         // Do not retry a block that is damaged again after healing: it has a new version, or the disk is failing.
         guard !healed.contains(place) else {
-          throw healer.hasReceivedCopy(of: place) ? .failed("a repaired block cannot be read") : error
+          throw healer.hasPeers ? .failed("a repaired block cannot be read") : error
         }
         // Damaged blocks are often close together, and the later blocks of this read have not been checked yet.
         let end = min(indexes.upperBound, first + UInt64(RepairLimits.blocksMax))

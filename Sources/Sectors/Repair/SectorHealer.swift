@@ -100,10 +100,8 @@ package final class SectorHealer: Sendable {
     return true
   }
 
-  /// Whether the latest attempt received a correct copy of this place, which is therefore not lost.
-  func hasReceivedCopy(of place: DamagePlace) -> Bool {
-    self.state.withLock { $0.isRepairedByCopiedPlace[place] != nil }
-  }
+  /// Whether the cluster has other members, which may have their own copies.
+  var hasPeers: Bool { !self.peers().isEmpty }
 
   /// Whether the latest attempt received a correct copy of this place, but could not repair the store with it.
   func hasFailedToStoreCopy(of place: DamagePlace) -> Bool {
@@ -172,6 +170,7 @@ package final class SectorHealer: Sendable {
       }
     }
     let copied = await self.healFromPeers(wanted, &results)
+    let hasPeers = self.hasPeers
     let (whole, all) = (results.values.count { $0 == .healed }, results.values.count { !$0.isWhole })
     self.state.withLock { state in
       state.counts.healed += UInt64(whole)
@@ -181,7 +180,12 @@ package final class SectorHealer: Sendable {
       }
       if state.postponedPlaces.count >= RepairLimits.unhealedPlacesMax { state.postponedPlaces.removeAll() }
       for (place, result) in results {
-        if case .waits = result { state.postponedPlaces.insert(place) } else { state.postponedPlaces.remove(place) }
+        switch result {
+        case .waits: state.postponedPlaces.insert(place)
+        // The new store comes from the other members.
+        case .needsNewStore where hasPeers: state.postponedPlaces.insert(place)
+        default: state.postponedPlaces.remove(place)
+        }
         state.isRepairedByCopiedPlace[place] = copied.contains(place) ? result.isWhole : nil
       }
     }
