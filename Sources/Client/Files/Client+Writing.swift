@@ -200,7 +200,7 @@ extension Client {
       return try await self.core.performRouted(place, timeout: nil, isMutation: true) { attempt in
         var header = header
         header.path = attempt.path
-        let writing = WriteAttempts(header: header, body: body)
+        let writing = WriteAttempts(header: header, hasSentAll: false, body: body)
         do {
           return try await Self.writeWithRetries(
             writing, isRestartable: false, attempt.cluster, &attempt.clusterCallState)
@@ -214,12 +214,14 @@ extension Client {
       var header = header
       header.path = attempt.path
       let (cluster, message) = (attempt.cluster, header)
+      // The closure runs again with the same id if a cancellation finds the operation applied.
+      var wasSent = false
       return try await cluster.withOperationID(timeout: self.timeout, &attempt.clusterCallState, for: .transfer) {
         id, clusterCallState, wasRepeated in
         var header = message
         if let id { header.operation = id }
-        let writing = WriteAttempts(header: header, body: body)
-        defer { wasRepeated = writing.attemptCount > 1 }
+        let writing = WriteAttempts(header: header, hasSentAll: wasSent, body: body)
+        defer { (wasRepeated, wasSent) = (writing.attemptCount > 1, true) }
         return try await Self.writeWithRetries(writing, isRestartable: id != nil, cluster, &clusterCallState)
       }
     }
@@ -261,9 +263,13 @@ private struct NonRetryableError: Error {
 private final class WriteAttempts: Sendable {
   private let header: Blocktree_V1_WriteHeader
   private let body: @Sendable (FileWriter) async throws -> Void
-  private let state = Mutex<(count: Int, hasSentAll: Bool, bodyError: (any Error)?)>((0, false, nil))
+  private let state: Mutex<(count: Int, hasSentAll: Bool, bodyError: (any Error)?)>
 
-  init(header: Blocktree_V1_WriteHeader, body: @Sendable @escaping (FileWriter) async throws -> Void) {
+  /// - Parameter hasSentAll: whether an earlier attempt with the same operation id may have sent all data.
+  init(
+    header: Blocktree_V1_WriteHeader, hasSentAll: Bool, body: @Sendable @escaping (FileWriter) async throws -> Void
+  ) {
+    self.state = Mutex((0, hasSentAll, nil))
     self.header = header
     self.body = body
   }
