@@ -1042,7 +1042,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+        /// > another cluster, such as the names directly in a delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
@@ -1787,7 +1788,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+        /// > another cluster, such as the names directly in a delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
@@ -2533,7 +2535,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+        /// > another cluster, such as the names directly in a delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
@@ -4525,7 +4528,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+        /// > another cluster, such as the names directly in a delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
@@ -5685,7 +5689,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+        /// > another cluster, such as the names directly in a delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
@@ -6785,7 +6790,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
     /// > refusal is final: do not use the id again.
     /// > 
-    /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+    /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+    /// > another cluster, such as the names directly in a delegated directory.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
     /// > "records" while the leader runs an earlier release.
@@ -7933,7 +7939,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
     /// > refusal is final: do not use the id again.
     /// > 
-    /// > The call cannot stop an attempt that has begun to change files that another cluster stores.
+    /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+    /// > another cluster, such as the names directly in a delegated directory.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
     /// > "records" while the leader runs an earlier release.

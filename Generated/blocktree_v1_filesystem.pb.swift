@@ -2834,7 +2834,7 @@ public nonisolated struct Blocktree_V1_CancelOperationResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Whether the operation was applied before it could be cancelled. Otherwise it is never applied.
+  /// Whether the operation was applied before it could be cancelled. Otherwise this cluster never applies it.
   public var wasApplied: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -5134,7 +5134,7 @@ type CancelOperationResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// Whether the operation was applied before it could be cancelled. Otherwise it is never applied.
+	// Whether the operation was applied before it could be cancelled. Otherwise this cluster never applies it.
 	WasApplied bool `protobuf:"varint,1,opt,name=was_applied,json=wasApplied,proto3" json:"was_applied,omitempty"`
 }
 

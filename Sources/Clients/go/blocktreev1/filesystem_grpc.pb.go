@@ -159,7 +159,8 @@ type FilesystemServiceClient interface {
 	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
 	// refusal is final: do not use the id again.
 	//
-	// The call cannot stop an attempt that has begun to change files that another cluster stores.
+	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+	// another cluster, such as the names directly in a delegated directory.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
 	// "records" while the leader runs an earlier release.
@@ -770,7 +771,8 @@ type FilesystemServiceServer interface {
 	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
 	// refusal is final: do not use the id again.
 	//
-	// The call cannot stop an attempt that has begun to change files that another cluster stores.
+	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
+	// another cluster, such as the names directly in a delegated directory.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
 	// "records" while the leader runs an earlier release.
