@@ -3,7 +3,7 @@
 /// A kind of work that a person can do next. The weights determine the mix of operations in a world.
 enum Activity: CaseIterable, Sendable {
   case files, permissions, locks, directories, saves, logs, trash, readOnlyUploads, longWrites, keys, calls, versions
-  case restorations, watchedFiles, contents, downloads, rights, rangeLocks, database, syncs
+  case restorations, watchedFiles, contents, downloads, rights, rangeLocks, database, syncs, conflicts
 
   /// How often this is chosen, in relation to the others.
   var weight: Int {
@@ -17,7 +17,7 @@ enum Activity: CaseIterable, Sendable {
     case .keys: 15
     case .contents: 12
     case .readOnlyUploads, .versions: 10
-    case .restorations: 8
+    case .restorations, .conflicts: 8
     case .rights: 5
     case .rangeLocks, .syncs: 2
     case .longWrites, .downloads, .database: 1
@@ -51,7 +51,7 @@ enum Activity: CaseIterable, Sendable {
     case .logs: 1 - Double(LogWork.readPercent) / 100
     case .saves: Double(SaveWork.plainWritePercent) / 100
     case .readOnlyUploads, .longWrites, .versions, .restorations, .watchedFiles: 1
-    case .contents, .downloads, .rights, .database, .syncs: 1
+    case .contents, .downloads, .rights, .database, .syncs, .conflicts: 1
     // The owner stops changing files when the trash could drop versions.
     case .trash, .locks, .rangeLocks, .calls: 0
     }

@@ -26,6 +26,7 @@ struct Workload: Sendable {
   private let ranges: RangeLockWork
   private let database: DatabaseWork
   private let syncs: SyncWork
+  private let conflicts: ConflictWork
   private let lastValue: Counter
   private let random = WorldRandom()
 
@@ -60,6 +61,7 @@ struct Workload: Sendable {
     self.ranges = RangeLockWork(people, transcript)
     self.database = DatabaseWork(people, transcript, self.lastValue)
     self.syncs = SyncWork(people, transcript, self.lastValue)
+    self.conflicts = ConflictWork(people, transcript, self.lastValue)
   }
 
   /// Creates the objects that people do not create themselves. Then does everything a few times, so that each world
@@ -89,6 +91,7 @@ struct Workload: Sendable {
     try await RangeLockWork.prepare(owner)
     try await DatabaseWork.prepare(owner)
     try await SyncWork.prepare(owner)
+    try await ConflictWork.prepare(owner)
     let work = Workload(people, Transcript(), values, hasFaults: false)
     try await work.run(operationCount: Self.warmUpCount)
     try await work.removeAll()
@@ -142,6 +145,7 @@ struct Workload: Sendable {
     case .rangeLocks: try await self.ranges.performAny(person)
     case .database: try await self.database.performAny()
     case .syncs: try await self.syncs.performAny()
+    case .conflicts: try await self.conflicts.performAny()
     }
   }
 
@@ -253,6 +257,7 @@ struct Workload: Sendable {
     self.saves.check()
     self.logs.check()
     self.database.check()
+    self.conflicts.check()
   }
 }
 
