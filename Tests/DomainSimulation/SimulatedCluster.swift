@@ -81,6 +81,14 @@ final class SimulatedCluster: Sendable {
     try Self.run([self.program, "join", "--dir", name, "--credential", "\(name).join"], at: address)
   }
 
+  /// Adds the other members to the owner's profile, as `btrpc process add` does. The owner's client is running by then.
+  static func addMembersToProfile() throws {
+    for member in 1..<Self.memberCount {
+      let process = Profile.Process(path: "/\(Self.name(member))", addresses: ["\(Self.addresses[member]):7777"])
+      try Profile.add(process, in: Self.profile)
+    }
+  }
+
   /// Starts a member's process.
   func launch(_ member: Int) throws {
     let name = Self.name(member)

@@ -47,6 +47,7 @@ package struct SimulatedWorld: Sendable {
     guard chdir(plan.directory) == 0 else { throw SimulationError("\(plan.directory) cannot be used") }
     let cluster = try await SimulatedCluster(plan.program, plan.clientProgram, defect: plan.defect)
     try await Person.withAll(ownerProfile: SimulatedCluster.profile) { people in
+      try SimulatedCluster.addMembersToProfile()
       let values = Counter()
       try await RetryWork.prepare(people[0].client)
       try await Workload.prepare(people, values, isDefective: plan.defect != nil)

@@ -3,7 +3,7 @@
 internal import Transport
 internal import Trust
 
-/// How a client's call waits for processes, finds further ones by DNS, and chooses the error to report.
+/// How a client's call waits for processes, finds further ones, and chooses the error to report.
 struct ClientCallPolicy: CallPolicy {
   private let cluster: ClusterCaller
   private(set) var state: ClusterCallState
@@ -58,6 +58,7 @@ struct ClientCallPolicy: CallPolicy {
   }
 
   mutating func findProcesses(after failure: inout BlocktreeError, _ call: inout CallProgress) async -> Bool {
+    for process in self.cluster.shared.profileReloader?.addedProcesses ?? [] { self.cluster.learn(process) }
     guard !self.hasFoundByDNS else { return false }
     switch await self.cluster.findProcessesByDNS(within: call.schedule.remaining(.now)) {
     case .found: self.hasFoundByDNS = true

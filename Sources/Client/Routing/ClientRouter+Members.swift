@@ -8,30 +8,25 @@ internal import Trust
 extension ClientRouter {
   /// How often to check for clusters whose members should be read. Short-lived programs do not need them.
   private static var memberListCheckInterval: Duration { .seconds(1) }
-  /// Pause between two reads of one cluster's members: starts with the minimum and doubles up to the maximum. A new
-  /// cluster gets its members one after the other, and may soon remove the one that the profile names.
-  private static var memberListRefreshIntervalMin: Duration { .seconds(2) }
-  private static var memberListRefreshIntervalMax: Duration { .seconds(60) }
 
   /// Regularly reads the members of known clusters. The profile may name only one process, and if that one is gone, the
   /// client could not find the others any more.
   func runMemberListRefresh() async {
     // Anonymous callers may not read the members.
     guard !self.isAnonymous else { return }
-    var looked: [ObjectIdentifier: (last: ContinuousClock.Instant, interval: Duration)] = [:]
+    var schedules: [ObjectIdentifier: MemberListSchedule] = [:]
     while (try? await Task.sleep(for: Self.memberListCheckInterval)) != nil {
       let clusters = self.clusters
       let now = ContinuousClock.now
-      looked = looked.filter { entry in clusters.contains { ObjectIdentifier($0) == entry.key } }
-      await withTaskGroup(of: Void.self) { group in
+      schedules = schedules.filter { entry in clusters.contains { ObjectIdentifier($0) == entry.key } }
+      await withTaskGroup(of: (ObjectIdentifier, MemberListSchedule.Outcome).self) { group in
         for cluster in clusters {
-          let former = looked[ObjectIdentifier(cluster)]
-          if let former, now - former.last < former.interval { continue }
-          guard let connection = cluster.openConnection else { continue }
-          let interval =
-            former.map { min($0.interval * 2, Self.memberListRefreshIntervalMax) } ?? Self.memberListRefreshIntervalMin
-          looked[ObjectIdentifier(cluster)] = (now, interval)
-          group.addTask { await cluster.learnMembers(over: connection) }
+          guard schedules[ObjectIdentifier(cluster)]?.isDue(at: now) ?? true, let connection = cluster.openConnection
+          else { continue }
+          group.addTask { (ObjectIdentifier(cluster), await cluster.learnMembers(over: connection)) }
+        }
+        for await (cluster, outcome) in group {
+          schedules[cluster, default: MemberListSchedule()].record(outcome, at: now)
         }
       }
     }
@@ -42,15 +37,22 @@ extension ClusterCaller {
   private static var memberListReadTimeout: Duration { .seconds(5) }
   private static var memberCountMax: Int { 64 }
 
-  fileprivate func learnMembers(over connection: NodeConnection) async {
+  fileprivate func learnMembers(over connection: NodeConnection) async -> MemberListSchedule.Outcome {
     var options = CallOptions.defaults
     options.timeout = Self.memberListReadTimeout
     let cluster = Blocktree_V1_ClusterService.Client(wrapping: connection.client)
-    // Ignore errors: this is only preparation, and later calls report problems themselves.
-    guard let status = try? await cluster.getStatus(.init(), options: options) else { return }
-    for member in status.members.prefix(Self.memberCountMax) {
+    let members: [Blocktree_V1_ClusterMember]
+    do {
+      members = try await cluster.getStatus(.init(), options: options).members
+    } catch {
+      // This is only preparation, and later calls report problems themselves.
+      return (try? BlocktreeError(thrown: error))?.isTransient == true ? .failed : .unchanged
+    }
+    let former = Set(self.endpoints)
+    for member in members.prefix(Self.memberCountMax) {
       guard let path = try? TreePath(parsing: member.process) else { continue }
       self.learn(KnownProcess(path: path, addresses: member.addresses.compactMap { try? NetworkAddress(parsing: $0) }))
     }
+    return Set(self.endpoints) == former ? .unchanged : .changed
   }
 }

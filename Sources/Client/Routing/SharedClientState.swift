@@ -21,6 +21,8 @@ final class SharedClientState: Sendable {
   let processSearchCache: ProcessSearchCache
   /// Looks up processes in DNS if none can be reached; nil if the profile has no DNS name.
   let dnsBootstrap: DNSBootstrap?
+  /// Nil if the profile has no certificate, or was not read from a directory.
+  let profileReloader: ProfileReloader?
   /// Connects only directly, without the help of other processes.
   let dialer: Dialer
   /// Connects with the help of other processes; nil for anonymous callers, who get no help.
@@ -76,10 +78,11 @@ final class SharedClientState: Sendable {
         helpers: { helpers.helpers(for: $0) })
     }
     self.broker = broker
-    let certificate = ProfileCertificateReloader(profile) { identity in
+    let reloader = ProfileReloader(profile) { identity in
       guard (try? security.replaceIdentity(identity)) != nil else { return }
       broker?.replaceIdentity(identity)
     }
+    self.profileReloader = reloader
     let calls = OutgoingTrace(configuration.traceparent)
     let trace = calls.mayTraceCalls ? calls : nil
     self.trace = trace
@@ -92,7 +95,7 @@ final class SharedClientState: Sendable {
             + (trace.map { [TraceInterceptor($0, peer: "\(peer.path)")] } ?? [])
         })
     }
-    self.pool = ConnectionPool(dialer(broker), preparing: { await certificate?.reloadIfDue() })
+    self.pool = ConnectionPool(dialer(broker), preparing: { await reloader?.reloadIfDue() })
     self.dialer = dialer(nil)
     self.largeCalls = LargeCallScheduler(self.dialer)
   }

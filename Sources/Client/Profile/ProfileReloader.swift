@@ -4,11 +4,12 @@ private import Synchronization
 internal import Transport
 internal import Trust
 
-/// Gives a long-running client the newest certificate of its profile, because the first one expires, possibly while the
-/// machine sleeps.
-final class ProfileCertificateReloader: Sendable {
+/// Reads the profile of a long-running client again. The first certificate expires, possibly while the machine sleeps,
+/// and the first processes may be replaced.
+final class ProfileReloader: Sendable {
   private struct State {
     var chain: CertificateChain
+    var addedProcesses: [KnownProcess] = []
     var lastRead = ContinuousClock.now
     var isReading = false
   }
@@ -31,6 +32,10 @@ final class ProfileCertificateReloader: Sendable {
     self.replaceIdentity = replace
     self.state = Mutex(State(chain: caller.credential.chain))
   }
+
+  /// The addresses that the profile has gained since the client started. Empty if the user has given other addresses
+  /// than those of the profile.
+  var addedProcesses: [KnownProcess] { self.state.withLock { $0.addedProcesses } }
 
   /// Reads the profile again, unless that was done recently. Call this before opening a connection.
   func reloadIfDue(now: ContinuousClock.Instant = .now) async {
@@ -58,14 +63,24 @@ final class ProfileCertificateReloader: Sendable {
     let (directory, domain, path) = (self.profile.directory, self.profile.domain, self.profile.path)
     // Ignore errors: if the old certificate has expired, the process refuses it and says so.
     let present = try? await LocalFile.onThread { try Profile(contentsOf: directory) }
-    let caller = present.flatMap { $0.domain == domain && $0.path == path ? $0.caller : nil }
+    let own = present.flatMap { $0.domain == domain && $0.path == path ? $0 : nil }
+    let caller = own?.caller
     let isNew = self.state.withLock { state in
       state.isReading = false
+      if let own { state.addedProcesses = self.processes(addedIn: own) }
       guard let caller, caller.credential.chain != state.chain else { return false }
       state.chain = caller.credential.chain
       return true
     }
     guard isNew, let caller else { return }
     self.replaceIdentity(TransportSecurity.Identity(chain: caller.credential.chain, key: caller.keys.signing))
+  }
+
+  private func processes(addedIn present: Profile) -> [KnownProcess] {
+    guard !self.profile.hasExplicitAddresses else { return [] }
+    let known = Set(self.profile.startingPoints)
+    return present.startingPoints.filter { !known.contains($0) }.compactMap { point in
+      point.path.map { KnownProcess(path: $0, addresses: [point.address]) }
+    }
   }
 }
