@@ -350,7 +350,7 @@ struct AnyMemberTests {
       try await cluster.withConnection(to: survivor) { connection in
         let files = Files.Client(wrapping: connection.client)
         // The survivor may still claim to lead for a moment.
-        try await eventually("no process leads") { try await !cluster.statusNow(of: survivor).hasLeader }
+        try await eventually("no process leads") { try await !cluster.status(of: survivor).hasLeader }
         let request = Blocktree_V1_MakeDirectoryRequest.with { $0.path = "/new" }
         do {
           _ = try await files.makeDirectory(request)

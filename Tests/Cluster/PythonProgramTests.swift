@@ -53,21 +53,32 @@ struct PythonProgramTests {
     }
   }
 
+  /// Makes a loop over `range` print a line after its first round, and wait for the end of the input before its last.
+  private static let heldLoop = """
+    import builtins, sys
+
+    def range(*bounds):
+        first, *middle, last = builtins.range(*bounds)
+        yield first
+        print("begun", flush=True)
+        yield from middle
+        sys.stdin.read()
+        yield last
+
+    """
+
   @Test("the program in the manual goes on when the leader is killed, with at most ten lines")
   func manual() async throws {
     let page = try String(contentsOf: Built.package.appending(path: "docs/python.md"), encoding: .utf8)
     let program = try #require(page.firstMatch(of: /```python\n# count\.py\n([^`]+)```/)).1
     #expect(program.split(separator: "\n", omittingEmptySubsequences: false).count <= 11)
     try await DaemonCluster.with(3) { cluster in
-      let leader = try await cluster.leader()
-      let counting = try Self.start(["-c", String(program)], ["BLOCKTREE_PROFILE": cluster.profileDirectory])
-      try await cluster.withClient { client in
-        try await eventually("it has begun") { (try? await client.stat("/count.txt")) != nil || !counting.isRunning }
-      }
-      #expect(counting.isRunning, "\(counting.errors)")
-      await cluster.kill(leader)
+      let counting = try Self.start(
+        ["-c", Self.heldLoop + String(program)], ["BLOCKTREE_PROFILE": cluster.profileDirectory])
+      try #require(await counting.line() == "begun", "\(counting.errors)")
+      await cluster.kill(try await cluster.leader())
       let end = try await counting.end()
-      #expect(end.status == 0 && end.output == "counted to 1000\n", "\(end)")
+      #expect(end.status == 0 && end.output == "begun\ncounted to 1000\n", "\(end)")
     }
   }
 }

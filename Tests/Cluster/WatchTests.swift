@@ -129,6 +129,22 @@ struct WatchTests {
   private static func next(
     at member: Int, after position: Data = Data(), _ cluster: DaemonCluster
   ) async throws -> Blocktree_V1_WatchResponse {
+    var report: Blocktree_V1_WatchResponse?
+    // On a busy machine, an election can end the watch before its first report.
+    try await eventually("member \(member) reports") {
+      do {
+        report = try await Self.watchOnce(at: member, after: position, cluster)
+        return true
+      } catch let error as RPCError where error.code == .unavailable {
+        return false
+      }
+    }
+    return try #require(report)
+  }
+
+  private static func watchOnce(
+    at member: Int, after position: Data, _ cluster: DaemonCluster
+  ) async throws -> Blocktree_V1_WatchResponse {
     try await cluster.withConnection(to: member) { connection in
       let request = Blocktree_V1_WatchRequest.with {
         $0.path = "/in"

@@ -48,8 +48,8 @@ struct FUSESessionTests {
     }
   }
 
-  /// For a request that is never answered. All other requests must be faster, however busy the machine is.
-  private static let timeout = Duration.seconds(3)
+  /// For a request that is never answered. Other requests report progress, so they do not time out.
+  private static let timeout = Duration.seconds(1)
 
   @Test("A late answer gives an error, and its file is closed")
   func deadline() async throws {

@@ -13,6 +13,7 @@ final class MemoryFilesystem: FUSEFilesystem {
   private let tree = Mutex(MemoryFiles())
   private let waiting = Mutex<[Waiter]>([])
   private let opensSlowFiles = Mutex(false)
+  private let progress = Atomic<UInt64>(0)
   /// Whether closing a file reports that the disk is full, as on network disks.
   let isFull = Mutex(false)
 
@@ -37,6 +38,12 @@ final class MemoryFilesystem: FUSEFilesystem {
   }
 
   func forget(_ nodes: [FUSEForgottenNode]) { self.tree.withLock { $0.forget(nodes) } }
+
+  /// Reports progress for all requests that do not wait, so that they never time out on a busy machine.
+  func transferCounter(ofRequest unique: UInt64) -> UInt64 {
+    let isWaiting = self.waiting.withLock { $0.contains { $0.unique == unique } }
+    return isWaiting ? 0 : self.progress.add(1, ordering: .relaxed).newValue
+  }
 
   func reply(to request: FUSERequest) async -> FUSEReply {
     switch request.operation {

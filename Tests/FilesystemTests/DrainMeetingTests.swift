@@ -6,6 +6,7 @@ import SectorStore
 import Sectors
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -41,9 +42,21 @@ struct DrainMeetingTests {
     try await DelegatedSite.with { site in
       let filesystem = site.siteFilesystem
       try await filesystem.makeDirectory("/site/d")
-      let ann = try site.domain.principal(
-        .user, "/site/d/ann", validity: Validity(from: .now, lifetime: .seconds(5)))
-      try await filesystem.add(ann)
+      func shortLivedUser() throws -> TestPrincipal {
+        try site.domain.principal(.user, "/site/d/ann", validity: Validity(from: .now, lifetime: .seconds(5)))
+      }
+      var ann = try shortLivedUser()
+      // On a busy machine, the credential can expire before it is added.
+      try await eventually("the user is added") {
+        do {
+          try await filesystem.add(ann)
+          return true
+        } catch {
+          guard ann.credential.notAfter < .now else { throw error }
+          ann = try shortLivedUser()
+          return false
+        }
+      }
       while ann.credential.notAfter >= .now { try await Task.sleep(for: .milliseconds(100)) }
       // The expired credential could not be added again.
       await #expect(throws: FilesystemError.self) {

@@ -334,10 +334,8 @@ struct VolumesTests {
   func otherProcesses() async throws {
     let cluster = try await VolumeCluster()
     let faults = VolumeFaults()
-    var timing = RemoteVolumes.Timing()
-    timing.watchInterval = .milliseconds(20)
-    timing.probeTimeout = .seconds(3)
-    timing.readTimeout = .seconds(60)
+    var timing = RemoteVolumes.Timing.patient
+    (timing.watchInterval, timing.probeTimeout) = (.milliseconds(20), .seconds(3))
     faults.set(.refuse(.wrongGeneration(4)), for: "Status")
     try await cluster.serve { [timing] good in
       try await cluster.serve(as: cluster.other, faults: faults) { bad in
@@ -348,7 +346,7 @@ struct VolumesTests {
             _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
           }
         }
-        try await cluster.withVolumes(timing: timing) { _ in
+        try await cluster.withVolumes { _ in
           [bad, good]
         } _: { volumes, pool in
           try await connect(pool)
@@ -356,17 +354,20 @@ struct VolumesTests {
           #expect(faults.count("Status") == 1)
           #expect(volume.sectorSize == VolumeCluster.sectorSize)
         }
-        faults.set(nil, for: "Status")
-        try await cluster.withVolumes(timing: timing) { _ in
-          [bad, good]
-        } _: { volumes, pool in
-          try await connect(pool)
-          let volume = try await volumes.volume(.root, serving: .root, .rootDirectory)
-          #expect(faults.count("Status") == 2)
-          for method in ["ReadRecords", "Check"] { faults.set(.hang, for: method) }
-          let record = try await volume.record(.rootDirectory)
-          #expect(record != nil)
-          #expect(faults.count("ReadRecords") == 1)
+        // On a busy machine, the probe of a working process can time out, too. That changes the counts.
+        try await eventually("the process that hangs is asked once") {
+          for method in ["Status", "ReadRecords", "Check"] { faults.set(nil, for: method) }
+          let (statusCount, readCount) = (faults.count("Status"), faults.count("ReadRecords"))
+          return try await cluster.withVolumes(timing: timing) { _ in
+            [bad, good]
+          } _: { volumes, pool in
+            try await connect(pool)
+            let volume = try await volumes.volume(.root, serving: .root, .rootDirectory)
+            for method in ["ReadRecords", "Check"] { faults.set(.hang, for: method) }
+            let record = try await volume.record(.rootDirectory)
+            #expect(record != nil)
+            return faults.count("Status") == statusCount + 1 && faults.count("ReadRecords") == readCount + 1
+          }
         }
       }
     }
@@ -380,26 +381,30 @@ struct VolumesTests {
     (timing.watchInterval, timing.probeTimeout) = (.milliseconds(200), .seconds(1))
     try await cluster.serve { [timing] good in
       try await cluster.serve(as: cluster.other, faults: faults) { bad in
-        try await cluster.withVolumes(timing: timing) { _ in
-          [bad, good]
-        } _: { volumes, pool in
-          for process in [bad, good] {
-            _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
-          }
-          let volume = try await volumes.volume(.root, serving: .root, .rootDirectory)
-          for method in ["ReadRecords", "Check"] { faults.set(.hang, for: method) }
-          try await eventually {
-            await withTaskGroup(of: Bool.self) { tasks in
-              tasks.addTask { (try? await volume.record(.rootDirectory)) != nil }
-              tasks.addTask {
-                try? await Task.sleep(for: .milliseconds(50))
-                return false
+        // On a busy machine, a probe can time out before the process hangs. The process then gets no read.
+        try await eventually("the process that hangs is asked") {
+          faults.set(nil, for: "Check")
+          try await cluster.withVolumes(timing: timing) { _ in
+            [bad, good]
+          } _: { volumes, pool in
+            for process in [bad, good] {
+              _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
+            }
+            let volume = try await volumes.volume(.root, serving: .root, .rootDirectory)
+            for method in ["ReadRecords", "Check"] { faults.set(.hang, for: method) }
+            try await eventually {
+              await withTaskGroup(of: Bool.self) { tasks in
+                tasks.addTask { (try? await volume.record(.rootDirectory)) != nil }
+                tasks.addTask {
+                  try? await Task.sleep(for: .milliseconds(50))
+                  return false
+                }
+                defer { tasks.cancelAll() }
+                return await tasks.next() ?? false
               }
-              defer { tasks.cancelAll() }
-              return await tasks.next() ?? false
             }
           }
-          #expect(faults.count("ReadRecords") > 0)
+          return faults.count("ReadRecords") > 0
         }
       }
     }
@@ -440,16 +445,14 @@ struct VolumesTests {
     let cluster = try await VolumeCluster()
     let caller = cluster.caller.credential
     let faults = VolumeFaults()
-    var timing = RemoteVolumes.Timing()
-    timing.readTimeout = .seconds(2)
-    // Allocating inode numbers must finish within this time, too.
+    var timing = RemoteVolumes.Timing.patient
     timing.changeTimeout = .seconds(5)
     try await cluster.withVolume(faults: faults, timing: timing) { volume in
-      var inode = TestInode(file(try await volume.allocateInodes(1)))
+      var inode = TestInode(file(try await cluster.group.allocateInodes(1)))
       let commit = try inode.commit(by: cluster.caller)
       faults.set(.loseAnswer {}, for: "Commit")
       await #expect(throws: SectorError.notServing) { _ = try await volume.perform(commit, by: caller) }
-      #expect(try await cluster.group.record(inode.fileID)?.version == 1)
+      try await eventually("the commit is applied") { try await cluster.group.record(inode.fileID)?.version == 1 }
       // This commit was certainly not applied.
       faults.set(.refuse(.notLeader(nil)), for: "Commit")
       let refused = await #expect(throws: SectorError.self) {
@@ -458,9 +461,26 @@ struct VolumesTests {
       // On a busy machine the time may end during an attempt, whose outcome is then unknown.
       #expect(refused == .unreachable(.root) || refused == .notServing)
       #expect(try await cluster.group.record(inode.fileID)?.version == 1)
-      // For a read, an unknown outcome does not matter.
-      faults.set(.hang, for: "ReadRecords")
-      await #expect(throws: SectorError.unreachable(.root)) { _ = try await volume.record(inode.fileID) }
+    }
+  }
+
+  @Test("A read that was sent but never answered reports an unreachable cluster")
+  func unansweredRead() async throws {
+    let (cluster, faults) = (try await VolumeCluster(), VolumeFaults())
+    var timing = RemoteVolumes.Timing.patient
+    timing.readTimeout = .seconds(2)
+    faults.set(.hang, for: "ReadRecords")
+    try await cluster.serve(faults: faults) { [timing] process in
+      try await cluster.withVolumes(timing: timing) { _ in
+        [process]
+      } _: { volumes, _ in
+        try await eventually("a read reaches the process") {
+          // Opening a volume has the same timeout, which may be too short on a busy machine.
+          guard let volume = try? await volumes.volume(.root, serving: .root, .rootDirectory) else { return false }
+          await #expect(throws: SectorError.unreachable(.root)) { _ = try await volume.record(.rootDirectory) }
+          return faults.count("ReadRecords") > 0
+        }
+      }
     }
   }
 

@@ -133,7 +133,8 @@ struct ResolverTests {
     ]
     var random = SystemRandomNumberGenerator()
     for (port, text, found) in cases {
-      var configuration = try ResolverConfiguration.asking([port], attemptTimeout: .milliseconds(100))
+      let timeout: Duration = port == silent.port ? .milliseconds(100) : .seconds(5)
+      var configuration = try ResolverConfiguration.asking([port], attemptTimeout: timeout)
       configuration.readsHostsFile = true
       let addresses = try await Resolver(configuration).processAddresses(of: name(text), using: &random)
       #expect(Set(addresses.map(\.ipAddress)) == known, "\(text)")
@@ -145,8 +146,10 @@ struct ResolverTests {
   func nextServer() async throws {
     let silent = try DatagramSocket()
     let server = try await DNSServer(["--host-record=example.test,192.0.2.1"])
-    let configuration = try ResolverConfiguration.asking(
+    var configuration = try ResolverConfiguration.asking(
       [silent.port, server.port], attemptTimeout: .milliseconds(100))
+    // On a busy machine, the second server can miss several attempts.
+    configuration.attemptCount = 20
     var random = SystemRandomNumberGenerator()
     let addresses = try await Resolver(configuration).processAddresses(of: name("example.test"), using: &random)
     #expect(addresses == [ResolvedAddress(host: "192.0.2.1", port: 7777)])

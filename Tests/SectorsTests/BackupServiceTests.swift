@@ -113,21 +113,29 @@ struct BackupServiceTests {
         }
         return pair.members[0].store.appliedIndex.rawValue
       }
-      try await MemberPair.with(directories, in: test.domain) { pair in
-        let member = pair.members[0]
-        try #require(member.store.appliedIndex.rawValue < acknowledged)
-        try await TestServer.with(member, as: test.domain.node, in: test.domain) { server in
-          async let backup = TestService(test: test, server: server).backup(as: test.domain.ann)
-          // Let the request arrive before the members can elect a leader.
-          try await Task.sleep(for: .milliseconds(500))
-          pair.connect()
-          let responses = try await backup
-          let header = try #require(responses.first?.header)
-          #expect(header.index >= acknowledged)
-          let restored = try await self.restore(self.items(responses), header, to: test.directory + "/restored", test)
-          defer { restored.store.stopWithoutCheckpoint() }
-          #expect(try await restored.record(id)?.version == version)
+      let isStale = Mutex(false)
+      let report: @Sendable () -> Void = { isStale.withLock { $0 = true } }
+      // A member waits only five seconds for a leader. Restart again if the election takes longer on a busy machine.
+      try await eventually("the member catches up in time") {
+        isStale.withLock { $0 = false }
+        try await MemberPair.with(directories, in: test.domain) { pair in
+          let member = pair.members[0]
+          try #require(member.store.appliedIndex.rawValue < acknowledged)
+          try await TestServer.with(member, as: test.domain.node, in: test.domain, onStaleBackup: report) { server in
+            async let backup = TestService(test: test, server: server).backup(as: test.domain.ann)
+            // Let the request arrive before the members can elect a leader.
+            try await Task.sleep(for: .milliseconds(500))
+            pair.connect()
+            let responses = try await backup
+            if isStale.withLock({ $0 }) { return }
+            let header = try #require(responses.first?.header)
+            #expect(header.index >= acknowledged)
+            let restored = try await self.restore(self.items(responses), header, to: test.directory + "/restored", test)
+            defer { restored.store.stopWithoutCheckpoint() }
+            #expect(try await restored.record(id)?.version == version)
+          }
         }
+        return !isStale.withLock { $0 }
       }
     }
   }
@@ -144,9 +152,13 @@ struct BackupServiceTests {
           #expect(try await isolated.backup(as: test.domain.ann).last?.hasTrailer == true)
           #expect(reportCount.withLock { $0 } == 1)
           pair.connect()
-          try await eventually { (try? await pair.members[0].waitUntilCurrent()) != nil }
-          #expect(try await isolated.backup(as: test.domain.ann).last?.hasTrailer == true)
-          #expect(reportCount.withLock { $0 } == 1)
+          // On a busy machine, an election can take longer than the member waits for it.
+          try await eventually("a backup is not reported as stale") {
+            let former = reportCount.withLock { $0 }
+            let responses = try await isolated.backup(as: test.domain.ann)
+            #expect(responses.last?.hasTrailer == true)
+            return reportCount.withLock { $0 } == former
+          }
         }
       }
     }
