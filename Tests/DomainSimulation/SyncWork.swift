@@ -4,7 +4,7 @@ import BlocktreeClient
 import Glibc
 
 /// Programs in one mount that have the same file open. After `fsync` through any opening, another person reads the
-/// writes through all openings.
+/// writes through all openings. With `O_SYNC` or `O_DSYNC`, that person reads them without `fsync`.
 struct SyncWork: Sendable {
   private let people: [Person]
   private let transcript: Transcript
@@ -30,10 +30,12 @@ struct SyncWork: Sendable {
     let reader = self.random.element(of: self.people.filter { $0.folder == nil && $0.role != writer.role })
     guard let folder = writer.folder else { return }
     let flags = self.random.element(of: [O_RDONLY, O_RDWR])
-    try await self.transcript.attempt("write and sync through two openings", on: Self.path, by: writer) {
+    let syncFlag = self.random.chance(30) ? self.random.element(of: [O_SYNC, O_DSYNC]) : 0
+    let text = syncFlag == 0 ? "write and sync through two openings" : "write through synchronous openings"
+    try await self.transcript.attempt(text, on: Self.path, by: writer) {
       // Opening and closing also store pending writes, so both happen outside of the checked steps.
-      try await folder.withFile(Self.file, O_WRONLY) { first in
-        try await folder.withFile(Self.file, flags) { second in
+      try await folder.withFile(Self.file, O_WRONLY | syncFlag) { first in
+        try await folder.withFile(Self.file, flags | syncFlag) { second in
           let writable = flags == O_RDONLY ? [first] : [first, second]
           var writes: [(offset: Int, bytes: [UInt8])] = []
           for _ in 0..<self.random.number(1...2) {
@@ -42,7 +44,9 @@ struct SyncWork: Sendable {
             try await self.random.element(of: writable).write(bytes, at: UInt64(offset))
             writes.append((offset, bytes))
           }
-          try await (self.random.chance(75) ? second : first).sync(dataOnly: self.random.chance(50))
+          if syncFlag == 0 {
+            try await (self.random.chance(75) ? second : first).sync(dataOnly: self.random.chance(50))
+          }
           try await self.expect(writes, of: writer, readBy: reader)
         }
       }
