@@ -30,6 +30,8 @@ struct LockWork: Sendable {
   private static let directory = "/locks"
   private static let files = ["1", "2"].map { TreeModel.FilePath(directory: Self.directory, name: $0) }
   private static let patience = Duration.seconds(60)
+  /// Usually enough to connect again after an outage, and to get a free lock.
+  private static let reconnectionTime = Duration.seconds(4)
 
   init(_ transcript: Transcript, _ numbers: Counter) { (self.transcript, self.numbers) = (transcript, numbers) }
 
@@ -39,30 +41,57 @@ struct LockWork: Sendable {
   }
 
   func lockAny(_ person: Person) async throws {
-    let file = self.random.element(of: Self.files)
+    try await self.lock(self.random.element(of: Self.files), by: person, for: self.holdingTime)
+  }
+
+  /// Cuts all people off until the lock of one of them has expired. Then another person asks for the lock, while the
+  /// first one still wants to hold it. The cluster must be healthy.
+  func lockDuringOutage(among people: [Person], _ injector: FaultInjector) async throws {
+    let (file, length) = (self.random.element(of: Self.files), self.random.duration(10_200...11_500))
+    let isMounted = self.random.chance(25)
+    let holder = self.random.element(of: people.filter { $0.role != .anonymous && ($0.folder != nil) == isMounted })
+    let rival = self.random.element(of: people.filter { $0.role != .anonymous && $0.role != holder.role })
+    let (grants, continuation) = AsyncStream.makeStream(of: Void.self)
+    let holding = Task {
+      defer { continuation.finish() }
+      try await self.lock(file, by: holder, for: length + Self.reconnectionTime) { continuation.yield() }
+    }
+    for await _ in grants {
+      await injector.cutOffPeople(for: length)
+      try await self.lock(file, by: rival, for: .milliseconds(10))
+    }
+    try await holding.value
+  }
+
+  /// - Parameter onGrant: called when the person has got the lock.
+  private func lock(
+    _ file: TreeModel.FilePath, by person: Person, for length: Duration, onGrant: @escaping @Sendable () -> Void = {}
+  ) async throws {
     let path = file.description
     try await self.transcript.attempt("lock \(path)", on: path, by: person) {
       if let folder = person.folder {
         return try await folder.withLockedFile(file, owner: self.numbers.next()) {
-          await self.hold(path, by: person)
+          onGrant()
+          return await self.hold(path, by: person, for: length)
         } confirm: {
           self.note($0, of: path)
         }
       }
       try await person.client.withLockedFile(path, .exclusive, patience: Self.patience) { token in
         self.note(token, of: path, by: person)
+        onGrant()
         // The task is cancelled when the lock is lost.
-        self.note(await self.hold(path, by: person), of: path)
+        self.note(await self.hold(path, by: person, for: length), of: path)
       }
     }
   }
 
   /// Waits for a while, or until the task is cancelled.
-  private func hold(_ path: String, by person: Person) async -> Holding {
+  private func hold(_ path: String, by person: Person, for length: Duration) async -> Holding {
     let event = self.transcript.begin("has the lock \(path)", by: person.name, on: path)
     defer { self.transcript.end(event) }
     let start = self.numbers.next()
-    try? await Task.sleep(for: self.holdingTime)
+    try? await Task.sleep(for: length)
     return Holding(holder: person.name, moments: start...self.numbers.next())
   }
 
