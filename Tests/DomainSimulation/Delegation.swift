@@ -9,6 +9,7 @@ struct Delegation: DomainChange {
   private let owner: Person
   private let site: SpareProcessSupervisor
   private let moves: MoveWork
+  private let lateFiles: DrainWork
   private let transcript: Transcript
   private let random = WorldRandom()
 
@@ -19,6 +20,7 @@ struct Delegation: DomainChange {
     self.owner = Person.first(.owner, among: people)
     self.site = SpareProcessSupervisor(cluster.site, cluster, transcript)
     self.moves = MoveWork(cluster, people, transcript)
+    self.lateFiles = DrainWork(people, transcript)
     self.transcript = transcript
   }
 
@@ -37,15 +39,24 @@ struct Delegation: DomainChange {
     }
     await WorldTime.pass(self.random.duration(0...300))
     self.site.checkRuns()
-    if self.random.chance(70) { await self.takeBack() }
+    guard self.random.chance(85) else { return }
+    try await self.lateFiles.writing { await self.takeBack(isDistant: hasFaults && self.random.chance(85)) }
   }
 
   private func isHandedOver() async throws -> Bool {
     (try await self.owner.client.stat(Self.directory).servedByGeneration ?? 0) != 0
   }
 
-  private func takeBack() async {
-    let event = self.transcript.begin("take \(Self.directory) back", by: "fault", on: nil)
+  /// - Parameter isDistant: whether to slow down the links to the directory's process. Each step of the copying then
+  ///   takes long enough for people to change files meanwhile.
+  private func takeBack(isDistant: Bool) async {
+    let delay = isDistant ? self.random.duration(15...40) : NetworkLink.normalDelay
+    let event = self.transcript.begin("take \(Self.directory) back, over links of \(delay)", by: "fault", on: nil)
+    let links = (0..<SimulatedCluster.memberCount).flatMap(SimulatedCluster.addresses(of:)).map {
+      NetworkLink(from: $0, to: self.site.process.address)
+    }
+    for link in links { link.setDelay(delay) }
+    defer { for link in links { link.setDelay(NetworkLink.normalDelay) } }
     var hasBegun = false
     await self.transcript.expect("\(Self.directory) is taken back", within: Self.timeout) {
       await self.moves.lookForCopies()
@@ -66,5 +77,6 @@ struct Delegation: DomainChange {
   func check(after _: Workload) async throws {
     self.site.checkRuns()
     try await self.moves.check()
+    try await self.lateFiles.check()
   }
 }
