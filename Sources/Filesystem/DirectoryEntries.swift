@@ -236,7 +236,7 @@ extension Filesystem {
   // MARK: Formats
 
   /// About how many bytes of entries one commit moves while a directory is being converted.
-  private static let convertedBytesPerCommit = 512 << 10
+  private static let convertedBytesPerCommit = InjectedLimit.convertedBytesPerCommit.value ?? 512 << 10
   /// How many spare sectors one commit removes from a directory.
   private static let removedSpareSectorsMax = 4
 

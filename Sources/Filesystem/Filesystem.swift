@@ -81,7 +81,7 @@ package final class Filesystem: Sendable {
   }
 
   /// How many names a directory can have before it gets format 2.
-  package static let defaultFormat1NameCountMax = 10_000
+  package static let defaultFormat1NameCountMax = InjectedLimit.smallDirectoryNames.value ?? 10_000
 
   /// Makes a gateway: a filesystem service in a process that stores nothing.
   ///

@@ -78,10 +78,15 @@ extension Node {
     wants: @escaping @Sendable (StoreLogIndex, UInt64) -> Bool,
     hardState: @escaping @Sendable () async -> LogTermAndVote
   ) -> any RegistrableRPCService {
+    let (hasStore, logger) = (place.hasStore, self.logger)
     var configuration = SnapshotImporter.Configuration(
       directory: place.incomingStorePath, store: member.store, files: self.files, wants: wants,
-      hardState: hardState, installed: { _, _ in end.request(.newStoreReady) })
-    configuration.takesAnySectorSize = !place.hasStore
+      hardState: hardState,
+      installed: { _, _ in
+        if hasStore { logger.info("replacing the store with a snapshot, because this member was too far behind") }
+        end.request(.newStoreReady)
+      })
+    configuration.takesAnySectorSize = !hasStore
     // The snapshot is incomplete, but the member has stopped already. So restart it with its present store.
     configuration.abandoned = { end.request(.newStoreReady) }
     let inbox = SnapshotImporter(configuration)

@@ -11,16 +11,16 @@ package struct StoreConfiguration: Hashable, Sendable {
   package var presetMemberID: UInt64?
 
   /// Size of a segment of the log in bytes.
-  package var logSegmentBytes = 8 << 20
+  package var logSegmentBytes = InjectedLimit.logSegmentBytes.value ?? 8 << 20
   /// A checkpoint begins when the log has grown by this many bytes since the last one.
   package var checkpointThresholdBytes = 64 << 20
   /// A checkpoint also begins after this many entries.
-  package var checkpointThresholdEntries = 15_000
+  package var checkpointThresholdEntries = InjectedLimit.checkpointEntries.value ?? 15_000
   /// A checkpoint also begins when superseded blocks take this many bytes.
   package var checkpointThresholdSupersededBytes = 256 << 20
   /// Minimum number of entries to keep for other members, unless fewer take `retainedLogBytesMin` in the log, or
   /// superseded blocks take `checkpointThresholdSupersededBytes`.
-  package var retainedEntriesMin: UInt64 = 4_096
+  package var retainedEntriesMin = UInt64(InjectedLimit.retainedEntries.value ?? 4_096)
   /// Size of the entries in the log, in bytes, that is enough for other members regardless of their number.
   package var retainedLogBytesMin = 64 << 20
   /// Maximum number of block groups that removing and truncating files reads at a time. If a change affects more, it

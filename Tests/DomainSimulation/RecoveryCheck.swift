@@ -25,8 +25,7 @@ struct RecoveryCheck: Sendable {
     }
   }
 
-  /// Adds a person. The log of a world is too short for a checkpoint, but each member writes one when it applies a new
-  /// credential.
+  /// Adds a person. Each member writes a checkpoint when it applies a new credential.
   func causeCheckpoints(byAdding name: String) async throws {
     let request = try Profile.makeKeysAndRequest(at: name)
     try await self.transcript.attempt("add a person, which causes checkpoints", on: "cluster", by: self.owner) {

@@ -55,7 +55,8 @@ final class SimulatedCluster: Sendable {
 
   private static func run(_ command: [String], at address: String) throws {
     try SimulatedProcess(
-      command, name: "setup", at: address, environment: ["BLOCKTREE_PROFILE=\(Self.profile)"]
+      command, name: "setup", at: address,
+      environment: ProcessLimits.initial.environment + ["BLOCKTREE_PROFILE=\(Self.profile)"]
     ).waitForSuccess(command.joined(separator: " "))
   }
 
@@ -90,7 +91,7 @@ final class SimulatedCluster: Sendable {
   }
 
   /// Starts a member's process.
-  func launch(_ member: Int) throws {
+  func launch(_ member: Int, with limits: ProcessLimits = .random()) throws {
     let name = Self.name(member)
     // The process appends to this file.
     try write("", to: "\(name).out")
@@ -99,7 +100,7 @@ final class SimulatedCluster: Sendable {
     // The first address identifies the disk.
     let process = try SimulatedProcess(
       [self.program, "run", "--dir", name, "--listen", "\(addresses[isMoved ? 1 : 0]):7777"], name: name,
-      at: addresses.joined(separator: ","), environment: self.environment)
+      at: addresses.joined(separator: ","), environment: self.environment + limits.environment)
     self.processes.withLock { processes in
       if processes.count == member { processes.append(process) } else { processes[member] = process }
     }
@@ -109,7 +110,7 @@ final class SimulatedCluster: Sendable {
     try write("", to: "\(spare.name).out")
     spare.running = try SimulatedProcess(
       [self.program, "run", "--dir", spare.name, "--listen", "\(spare.address):7777"], name: spare.name,
-      at: spare.address, environment: self.environment)
+      at: spare.address, environment: self.environment + ProcessLimits.random().environment)
   }
 
   /// Starts `btrpc` for the owner, by default on the machine of all people.
@@ -131,7 +132,7 @@ final class SimulatedCluster: Sendable {
   }
 
   private func start(_ member: Int) async throws {
-    try self.launch(member)
+    try self.launch(member, with: .initial)
     while try !self.isReady(member) { try await Task.sleep(for: .milliseconds(5)) }
   }
 

@@ -11,6 +11,10 @@ package struct WorldResult: Sendable {
   package let pollCount: Int
   /// The polls that the kernel or the mount has answered from its cache.
   package let cachedPollCount: Int
+  /// At least so many segments of the members' logs were recycled.
+  package let recycledSegmentCount: Int
+  /// The snapshots for members that were too far behind for the leader's log.
+  package let snapshotCount: Int
   package let duration: Duration
   /// Two runs of a seed have the same hash.
   package let hash: UInt64
@@ -22,11 +26,12 @@ package struct WorldResult: Sendable {
   /// The last events that a failure shows.
   private static let shownEventsMax = 60
 
-  init(seed: UInt64, _ transcript: Transcript, duration: Duration) {
+  init(seed: UInt64, _ transcript: Transcript, duration: Duration, truncation: TruncationMeter.Counts = .init()) {
     self.seed = seed
     self.operationCount = transcript.operationCount
     self.faultCount = transcript.faultCount
     (self.pollCount, self.cachedPollCount) = transcript.pollCounts
+    (self.recycledSegmentCount, self.snapshotCount) = (truncation.recycledSegments, truncation.snapshots)
     self.duration = duration
     self.hash = simulated_hash()
     self.failures = transcript.violations.map { violation in

@@ -10,6 +10,8 @@ struct Summary {
   private var faultCount = 0
   private var pollCount = 0
   private var cachedPollCount = 0
+  private var recycledSegmentCount = 0
+  private var snapshotCount = 0
   private var milliseconds = 0
   /// Combines the hashes of all worlds, in any order.
   private var hash: UInt64 = 0
@@ -23,7 +25,7 @@ struct Summary {
     while fgets(&line, Int32(line.count), file) != nil {
       let text = String(decoding: line.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
       let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
-      guard numbers.count == 8 else { continue }
+      guard numbers.count == 10 else { continue }
       self.worldCount += 1
       self.operationCount += Int(numbers[1])
       self.faultCount += Int(numbers[2])
@@ -32,6 +34,8 @@ struct Summary {
       self.hash ^= numbers[5]
       self.pollCount += Int(numbers[6])
       self.cachedPollCount += Int(numbers[7])
+      self.recycledSegmentCount += Int(numbers[8])
+      self.snapshotCount += Int(numbers[9])
     }
   }
 
@@ -46,6 +50,7 @@ struct Summary {
     return "\(self.worldCount) worlds, \(self.failedCount) failed\(unfinished): \(self.operationCount) operations and "
       + "\(self.faultCount) faults in \(self.milliseconds / 1000) virtual seconds, "
       + "\(self.cachedPollCount) of \(self.pollCount) polls from caches, "
+      + "\(self.recycledSegmentCount) recycled log segments, \(self.snapshotCount) snapshots, "
       + "after \(duration.components.seconds) seconds; hash \(String(self.hash, radix: 16))"
   }
 }

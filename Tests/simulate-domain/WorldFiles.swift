@@ -8,7 +8,8 @@ enum WorldFiles {
   static let clientProgram = "../btrpc"
   /// This program, in which people work.
   static let director = "../simulate-domain"
-  /// A line for each world: seed, operations, faults, virtual milliseconds, failures, hash, polls, cached polls.
+  /// A line for each world: seed, operations, faults, virtual milliseconds, failures, hash, polls, cached polls,
+  /// recycled segments, snapshots.
   static let counts = "../counts"
   /// Exists when a world has failed.
   static let failure = "../failure"

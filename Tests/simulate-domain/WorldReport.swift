@@ -15,11 +15,14 @@ struct WorldReport {
   func write() throws {
     let result = self.result
     let counts = [result.operationCount, result.faultCount, Int(result.duration / .milliseconds(1))]
-    let polls = [result.pollCount, result.cachedPollCount].map(UInt64.init)
-    let numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash] + polls
+    let coverage = [result.pollCount, result.cachedPollCount, result.recycledSegmentCount, result.snapshotCount]
+    var numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash]
+    numbers += coverage.map(UInt64.init)
     try appendLine(numbers.map(String.init).joined(separator: " "), to: WorldFiles.counts)
     if self.options.isTraced {
-      print("\nSeed \(result.seed), with \(result.cachedPollCount) of \(result.pollCount) polls from caches:")
+      print(
+        "\nSeed \(result.seed), with \(result.cachedPollCount) of \(result.pollCount) polls from caches, "
+          + "\(result.recycledSegmentCount) recycled log segments and \(result.snapshotCount) snapshots:")
       print(result.events.joined(separator: "\n"))
       fflush(nil)
     }
