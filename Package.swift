@@ -281,7 +281,8 @@ let package = Package(
       name: "ClusterTests",
       dependencies: [
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Filesystem", "Inodes", "Linearizability", "Node",
-        "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .grpcCore, .nioCore, .nioPosix, .protobuf,
+        "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .configuration, .grpcCore, .logging,
+        .nioCore, .nioPosix, .protobuf,
       ], path: "Tests/Cluster", swiftSettings: testSettings),
     // A table of the permissions for each call, tested in one domain of real processes.
     tests(

@@ -76,7 +76,7 @@ struct DelegatedClusterTests {
 
   @Test("a delegated directory gets one generation, even if all of its processes start at once")
   func race() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       var members: [Int] = []
       for _ in 0..<3 { members.append(try await cluster.enroll(in: "/site")) }

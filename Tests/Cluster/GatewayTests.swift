@@ -90,10 +90,10 @@ struct GatewayTests {
 
   @Test("a gateway serves a directory without a cluster of its own, and its cluster as soon as it has one")
   func ordinaryDirectory() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { client in _ = try await client.makeDirectory("/dir") }
       let gateway = try await cluster.addGateway(to: "/dir")
-      let owner = try cluster.profile(Profile(contentsOf: cluster.profileDirectory), startingFrom: [gateway])
+      let owner = try cluster.profile(startingFrom: [gateway])
       try await withClient(owner) { client in
         try await Self.useFiles(in: "/dir", client)
         #expect(try await client.stat("/dir/work").id.generation == 1)

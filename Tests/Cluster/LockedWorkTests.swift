@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
-import DaemonClusters
 import TestSupport
 import Testing
 
@@ -16,7 +15,7 @@ struct LockedWorkTests {
 
   @Test("releases its lock when it fails because something else is locked")
   func nestedLock() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { client in
         _ = try await client.write([UInt8](), to: Self.path)
         try await client.withOpenFile(Self.path, writes: true) { file in
@@ -33,7 +32,7 @@ struct LockedWorkTests {
 
   @Test("leaves the file's earlier lock alone when it does not get its own")
   func refusedLock() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { client in
         _ = try await client.write([UInt8](), to: Self.path)
         try await client.withOpenFile(Self.path, writes: true) { file in

@@ -72,7 +72,7 @@ struct OpenFileTests {
 
   @Test("large writes are sent while others are stored, and are done in their order, each once")
   func largeWrites() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       _ = try await cluster.withClient { try await $0.write([UInt8](), to: Self.path) }
       let pieces = (1...5).map { number in
         [UInt8](repeating: UInt8(number), count: OpenFile.pieceByteCountMax / (number == 5 ? 1_000 : 1))
@@ -191,14 +191,14 @@ struct OpenFileTests {
 
   @Test("a lock has one holder at a time while the leader changes, so clients that count in a file lose no step")
   func counting() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       _ = try await cluster.withClient { try await $0.write(Array("0".utf8), to: Self.path) }
       let counts = Counts()
       try await withThrowingTaskGroup(of: Void.self) { group in
         for member in cluster.members {
           for _ in 0..<2 {
             group.addTask {
-              try await withClient(cluster.profile(startingFrom: member)) { client in
+              try await withClient(cluster.profile(startingFrom: [member])) { client in
                 for _ in 0..<12 {
                   try await client.withOpenFile(Self.path, writes: true) { file in
                     // Without a leader, this may take a few attempts.

@@ -9,11 +9,13 @@ import Testing
 
 @Suite("Operating a cluster of three members", .timeLimit(.minutes(15)), .timed)
 struct OperatingTests {
+  private static let memberCount = 3
+
   @Test("'cluster status' shows each process, and names those that do not answer")
   func status() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await DaemonCluster.with(Self.memberCount) { cluster in
       let leader = try await cluster.withClient { client in
-        let overview = try await cluster.settledOverview(client)
+        let overview = try await Self.settledOverview(client)
         #expect(overview.members.map(\.member.process) == cluster.members.map(DaemonCluster.path))
         for (number, member) in overview.members.enumerated() {
           let own = try member.own.get()
@@ -22,7 +24,7 @@ struct OperatingTests {
           #expect(own.leader.process == overview.view.process && own.leader.addresses.count == 1)
           #expect(member.member.hasProgress)
         }
-        return try cluster.number(overview.view.process)
+        return try Self.number(overview.view.process)
       }
 
       let dead = (leader + 1) % 3
@@ -41,9 +43,9 @@ struct OperatingTests {
 
   @Test("'cluster transfer' hands leadership over to the named member, or to any other")
   func transfer() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(Self.memberCount) { cluster in
       try await cluster.withClient { client in
-        let leader = try cluster.number(await cluster.settledOverview(client).view.process)
+        let leader = try Self.number(await Self.settledOverview(client).view.process)
         let target = DaemonCluster.path((leader + 1) % 3)
         // The transfer is refused if the target takes too long.
         var term: UInt64 = 0
@@ -51,7 +53,7 @@ struct OperatingTests {
           guard let answer = try? await client.cluster.transferLeadership(to: target) else { return false }
           term = answer.term
           // On a busy machine, the new leader may be replaced at once.
-          return try await cluster.settledOverview(client).view.process == target
+          return try await Self.settledOverview(client).view.process == target
         }
         // The new leader serves files.
         _ = try await client.makeDirectory("/moved")
@@ -63,15 +65,13 @@ struct OperatingTests {
       }
     }
   }
-}
 
-extension DaemonCluster {
-  fileprivate func number(_ path: String) throws -> Int {
-    try #require(self.members.first { Self.path($0) == path })
+  private static func number(_ path: String) throws -> Int {
+    try #require((0..<Self.memberCount).first { DaemonCluster.path($0) == path })
   }
 
   /// The overview, once all members vote and agree on the leader.
-  fileprivate func settledOverview(_ client: Client) async throws -> ClusterOverview {
+  private static func settledOverview(_ client: Client) async throws -> ClusterOverview {
     var settled: ClusterOverview?
     try await eventually("all members vote and say the same") {
       let overview = try await client.cluster.overview()
@@ -80,7 +80,7 @@ extension DaemonCluster {
         return member.member.vote == .voter && own?.term == overview.view.term
           && own?.leader.process == overview.view.process
       }
-      if agree, overview.hasLeader, overview.members.count == self.count { settled = overview }
+      if agree, overview.hasLeader, overview.members.count == Self.memberCount { settled = overview }
       return settled != nil
     }
     return try #require(settled)

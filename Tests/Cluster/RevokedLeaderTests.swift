@@ -56,14 +56,14 @@ struct RevokedLeaderTests {
 
   @Test("a removed leader sends its clients to the other members")
   func sendsToOthers() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       let site = try await cluster.add(3, to: "/site")
       let leader = try await cluster.leader(of: "/site")
-      let alone = try cluster.profile(startingFrom: leader)
+      let alone = try cluster.profile(startingFrom: [leader])
       // This client calls the removed leader first each time.
       let others = site.filter { $0 != leader }
-      let profile = try cluster.profile(alone, startingFrom: [leader] + others + [0])
+      let profile = try cluster.profile(startingFrom: [leader] + others + [0])
       try await withClient(profile) { client in
         try await client.write([1], to: "/site/file")
         try await client.remove(cluster.path(of: leader))
@@ -78,7 +78,6 @@ struct RevokedLeaderTests {
             return StatusDetails(describing: error).reason == "NOT_SERVING"
           }
         }
-        cluster.forget(leader)
         // Even a client that knows only the removed leader finds another process.
         _ = try await withClient(alone) { try await $0.stat("/site/file") }
         #expect(try await client.readAll("/site/file").bytes == [1])

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Configuration
+import Foundation
+import Logging
+import Synchronization
+import TestSupport
+import Testing
+
+@testable import Node
+
+/// A node that runs in the test's own process, as it would in `btnode run`.
+struct EmbeddedNode: Sendable {
+  private final class Log: Sendable {
+    let bytes = Mutex<[UInt8]>([])
+  }
+
+  let directory: NodeDirectory
+  private let log = Log()
+  private let end = StopOrRestartRequest()
+  private let readiness: AsyncStream<Void>
+  private let task: Task<Void, any Error>
+
+  /// Starts the node. The caller must call ``stop()``.
+  init(_ directory: NodeDirectory) async throws {
+    // The same heartbeat as in `DaemonCluster`: tests run many nodes on a small machine.
+    let configuration = try await NodeConfiguration(
+      flags: ["cluster.heartbeatMilliseconds": .int(100)], environment: [:], file: nil, directory: directory)
+    let logger = Logger(label: "test") { [log = self.log] _ in
+      LineLogHandler(level: .info, format: .text) { line in log.bytes.withLock { $0 += line } }
+    }
+    let (readiness, ready) = AsyncStream.makeStream(of: Void.self)
+    self.directory = directory
+    self.readiness = readiness
+    self.task = Task { [end = self.end] in
+      defer { ready.finish() }
+      try await Node(directory, configuration, logger: logger).run(until: end) { _ in ready.yield() }
+    }
+  }
+
+  var logText: String { String(decoding: self.log.bytes.withLock { $0 }, as: UTF8.self) }
+
+  /// Waits until the node serves. Call this only once.
+  func waitUntilReady() async throws {
+    for await _ in self.readiness { return }
+    throw TestError("\(self.directory.path) did not become ready")
+  }
+
+  /// Stops the node as SIGTERM does. Records an issue if it ends with an error, or has logged an internal fault.
+  func stop() async {
+    self.end.request(.stop)
+    let result = await withTaskCancellationHandler {
+      await self.task.result
+    } onCancel: {
+      self.task.cancel()
+    }
+    if case .failure(let error) = result { Issue.record(error, "\(self.logText.suffix(4_000))") }
+    let faults = self.logText.split(separator: "\n").filter { $0.contains("fault in a call") }
+    #expect(faults.isEmpty, "\(self.directory.path): \(faults.joined(separator: "\n"))")
+  }
+}
