@@ -63,7 +63,7 @@ package struct SimulatedWorld: Sendable {
   }
 
   private func run(seed: UInt64) async throws -> WorldResult {
-    let began = WorldTime.now
+    let (began, truncation) = (WorldTime.now, TruncationMeter())
     let supervisor = Supervisor(self.cluster, self.transcript)
     // The first level grants leases only while all members answer.
     if seed.isMultiple(of: 2) {
@@ -93,7 +93,8 @@ package struct SimulatedWorld: Sendable {
       }
     default: try await self.run(supervisor, nil)
     }
-    return WorldResult(seed: seed, self.transcript, duration: WorldTime.now - began)
+    return WorldResult(
+      seed: seed, self.transcript, duration: WorldTime.now - began, truncation: try truncation.counts())
   }
 
   /// - Parameters:
@@ -104,6 +105,7 @@ package struct SimulatedWorld: Sendable {
   ) async throws {
     let work = Workload(self.people + others, self.transcript, self.values, hasFaults: self.plan.hasFaults)
     let leases = try await LeaseWork(self.people, self.transcript)
+    let large = try await LargeDirectoryWork.inSomeWorlds(self.people + others, self.transcript)
     let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
     let retries = try await RetryWork(self.people, supervisor, self.transcript)
     let firstAttempts = Task { await retries.run() }
@@ -114,7 +116,7 @@ package struct SimulatedWorld: Sendable {
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }
     let injector = FaultInjector(self.cluster, supervisor, recovery)
     // Changes take a while, so people must not finish before.
-    if try await self.run(work, leases, isSlow: change != nil, with: injector) {
+    if try await self.run(work, leases, large, isSlow: change != nil, with: injector) {
       await supervisor.waitUntilAllRun()
       try await changing.value
       await recovery.waitForHealth()
@@ -131,11 +133,13 @@ package struct SimulatedWorld: Sendable {
       try await DamageCheck(supervisor: supervisor, owner: self.people[0], transcript: self.transcript).run()
       try await recovery.withEachLeader {
         try await work.readAll()
+        try await large?.readAll()
         await retries.retryAll()
       }
       try await work.checkTrash()
       try await change?.check(after: work)
       if isolatesLeader, self.plan.hasFaults { try await work.watches.checkWithIsolatedLeader() }
+      if self.plan.hasFaults, change == nil { try await self.runLongFaults(with: injector) }
       work.check()
     } else {
       self.transcript.report(
@@ -145,18 +149,29 @@ package struct SimulatedWorld: Sendable {
     try await supervision.value
   }
 
+  /// Runs checks that need a fault of their own. They cost time, so only some worlds have them.
+  private func runLongFaults(with injector: FaultInjector) async throws {
+    let random = WorldRandom()
+    if random.chance(35) {
+      try await LockWork(self.transcript, self.values).lockDuringOutage(among: self.people, injector)
+    }
+    if random.chance(25) { try await FullDiskCheck(injector).run() }
+  }
+
   /// - Returns: whether all operations have ended.
-  private func run(_ work: Workload, _ leases: LeaseWork, isSlow: Bool, with injector: FaultInjector) async throws
-    -> Bool
-  {
+  private func run(
+    _ work: Workload, _ leases: LeaseWork, _ large: LargeDirectoryWork?, isSlow: Bool, with injector: FaultInjector
+  ) async throws -> Bool {
     let faults = Task {
       if self.plan.hasFaults { try await injector.run() }
     }
     let hasEnded = try await withThrowingTaskGroup(of: Bool.self) { group in
       group.addTask {
         async let polling: Void = leases.run()
+        async let growing: Void? = large?.run()
         try await work.run(operationCount: self.plan.operationCount, isSlow: isSlow)
         try await polling
+        try await growing
         return true
       }
       group.addTask {

@@ -27,6 +27,7 @@ struct Workload: Sendable {
   private let database: DatabaseWork
   private let syncs: SyncWork
   private let conflicts: ConflictWork
+  private let writeOrders: WriteOrderWork
   private let lastValue: Counter
   private let random = WorldRandom()
 
@@ -61,6 +62,7 @@ struct Workload: Sendable {
     self.ranges = RangeLockWork(people, transcript)
     self.database = DatabaseWork(people, transcript, self.lastValue)
     self.syncs = SyncWork(people, transcript, self.lastValue)
+    self.writeOrders = WriteOrderWork(people, transcript, self.lastValue)
     self.conflicts = ConflictWork(people, transcript, self.lastValue)
   }
 
@@ -92,6 +94,8 @@ struct Workload: Sendable {
     try await DatabaseWork.prepare(owner)
     try await SyncWork.prepare(owner)
     try await ConflictWork.prepare(owner)
+    try await WriteOrderWork.prepare(owner)
+    try await LargeDirectoryWork.prepare(owner)
     let work = Workload(people, Transcript(), values, hasFaults: false)
     try await work.run(operationCount: Self.warmUpCount)
     try await work.removeAll()
@@ -145,6 +149,7 @@ struct Workload: Sendable {
     case .rangeLocks: try await self.ranges.performAny(person)
     case .database: try await self.database.performAny()
     case .syncs: try await self.syncs.performAny()
+    case .writeOrders: try await self.writeOrders.performAny()
     case .conflicts: try await self.conflicts.performAny()
     }
   }
