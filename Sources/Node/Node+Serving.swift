@@ -100,7 +100,10 @@ extension Node {
     let source = BlockFetcher(generation: storage.generation.rawValue, dialer: dialer)
     let healer = SectorHealer(
       store: store, peers: { [weak sectors] in sectors.map { SectorHealer.peers(of: $0) } ?? [] },
-      fetch: { blocks, peer in try await source.fetch(blocks, from: peer) })
+      fetch: { blocks, peer in try await source.fetch(blocks, from: peer) },
+      reportReadDamage: { [logger = self.logger] place in
+        logger.warning("a read found damaged data", metadata: ["place": "\(place)"])
+      })
     // Set the healer early, because the first data that the filesystem service reads may be damaged, too.
     sectors.setHealer(healer)
     for file in sectors.credentials.damaged {

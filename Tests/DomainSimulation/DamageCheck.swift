@@ -19,10 +19,9 @@ struct DamageCheck: Sendable {
   /// Parts of the lines that a member logs about damage. Its status forgets damage after a repair or a restart.
   private static let damageMessages = [
     "the store is damaged", "damage was found", "repaired damaged data", "damage could not be repaired",
-    "the disk has lost confirmed writes",
+    "the disk has lost confirmed writes", "a read found damaged data",
   ]
 
-  /// Run this before people read everything: a read repairs damage without a trace.
   func run() async throws {
     // A snapshot can carry damage to a member with a good disk.
     guard !self.supervisor.mayHaveDamagedData else { return }

@@ -165,12 +165,15 @@ struct SectorHealerTests {
       let (began, beginning) = AsyncStream.makeStream(of: Void.self)
       let (gate, opening) = AsyncStream.makeStream(of: Void.self)
       let group = cluster.members[2].group
+      let (reports, reporting) = AsyncStream.makeStream(of: DamagePlace.self)
       let healer = SectorHealer(store: group.store, peers: { SectorHealer.peers(of: group) }) { blocks, _ in
         if blocks.contains(where: { $0.index == 0 }) {
           beginning.yield()
           for await _ in gate { break }
         }
         return blocks.map { sealed[$0.index] }
+      } reportReadDamage: {
+        reporting.yield($0)
       }
       async let first = healer.healForRead([place(0)])
       for await _ in began { break }
@@ -180,6 +183,9 @@ struct SectorHealerTests {
       let outcomes = await [first, second]
       #expect(outcomes == [true, true])
       #expect(healer.counts.healed == 2)
+      reporting.finish()
+      let reported = await reports.reduce(into: []) { $0.append($1) }
+      #expect(reported == [place(0), place(1)])
     }
   }
 

@@ -59,18 +59,22 @@ package final class SectorHealer: Sendable {
   /// The other members, those most likely to have every block first.
   private let peers: @Sendable () -> [MemberPeer]
   private let fetch: @Sendable ([DamagedBlock], MemberPeer) async throws -> [[UInt8]?]
+  private let reportReadDamage: @Sendable (DamagePlace) -> Void
   private let state = Mutex(State())
 
   /// - Parameters:
   ///   - peers: returns the other members.
   ///   - fetch: works like ``BlockFetcher/fetch(_:from:)``.
+  ///   - reportReadDamage: called with the first place of each attempt that a read starts.
   package init(
     store: SectorStore, peers: @escaping @Sendable () -> [MemberPeer],
-    fetch: @escaping @Sendable ([DamagedBlock], MemberPeer) async throws -> [[UInt8]?]
+    fetch: @escaping @Sendable ([DamagedBlock], MemberPeer) async throws -> [[UInt8]?],
+    reportReadDamage: @escaping @Sendable (DamagePlace) -> Void = { _ in }
   ) {
     self.store = store
     self.peers = peers
     self.fetch = fetch
+    self.reportReadDamage = reportReadDamage
   }
 
   package var counts: Counts { self.state.withLock { $0.counts } }
@@ -92,6 +96,7 @@ package final class SectorHealer: Sendable {
         return false
       }
     }
+    if let first = own.first { self.reportReadDamage(first) }
     // Heal this call's places first: otherwise, two calls could wait for each other's places forever.
     guard self.end(own, with: await self.heal(own)) else { return false }
     for place in others {
