@@ -17,7 +17,9 @@ struct DuplicateMemberDetector: Sendable {
     var pauseCount = 0
 
     mutating func hear(at now: ContinuousClock.Instant) {
-      if self.firstHeard != nil, now - self.lastHeard > DuplicateMemberDetector.runActivityTimeout {
+      if self.firstHeard != nil, now - self.lastHeard > DuplicateMemberDetector.runActivityTimeout,
+        !InjectedServiceFault.refuseRestartedMembers.isEnabled
+      {
         self.pauseCount += 1
         self.firstHeard = nil
       }
