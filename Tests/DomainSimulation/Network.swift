@@ -9,15 +9,25 @@ struct NetworkLink: Hashable, Sendable, CustomStringConvertible {
 
   static let normalDelay = Duration.microseconds(100)
 
+  /// All links from a member's machine to those of the other members.
+  static func all(leaving member: Int) -> [NetworkLink] {
+    let others = (0..<SimulatedCluster.memberCount).filter { $0 != member }.flatMap(SimulatedCluster.addresses(of:))
+    return SimulatedCluster.addresses(of: member).flatMap { from in others.map { NetworkLink(from: from, to: $0) } }
+  }
+
+  var reversed: NetworkLink { NetworkLink(from: self.to, to: self.from) }
   var description: String { "\(self.from) → \(self.to)" }
 
   /// While it is cut, bytes wait. Connections break after their timeouts.
   func setCut(_ isCut: Bool) { self.change { $0.is_cut = isCut } }
 
-  func setDelay(_ delay: Duration) {
+  /// Sets the delay for bytes that are sent from now on.
+  ///
+  /// - Parameter varies: whether bytes take up to 50 % longer.
+  func setDelay(_ delay: Duration, varies: Bool = true) {
     self.change { link in
       link.delay = Int64(delay / .nanoseconds(1))
-      link.variance = link.delay / 2
+      link.variance = varies ? link.delay / 2 : 0
     }
   }
 

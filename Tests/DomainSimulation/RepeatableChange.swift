@@ -56,7 +56,7 @@ enum RepeatableChange: CaseIterable, Sendable {
 
 extension Client {
   /// Makes a call with one request and one answer, and does not retry it.
-  fileprivate func send<Request: Message, Answer: Message>(_ request: Request, to method: MethodDescriptor) async throws
+  func send<Request: Message, Answer: Message>(_ request: Request, to method: MethodDescriptor) async throws
     -> Answer
   {
     let unsent = Mutex<Request?>(request)
