@@ -129,6 +129,7 @@ package struct SimulatedWorld: Sendable {
       if self.plan.hasFaults {
         try await leases.runTargetedFaults(with: injector)
         await recovery.waitForHealth()
+        try await FailoverWork(self.people, self.transcript, self.values).runTargetedFaults(with: injector)
       }
       try await DamageCheck(supervisor: supervisor, owner: self.people[0], transcript: self.transcript).run()
       try await recovery.withEachLeader {

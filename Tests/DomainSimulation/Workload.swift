@@ -94,6 +94,7 @@ struct Workload: Sendable {
     try await DatabaseWork.prepare(owner)
     try await SyncWork.prepare(owner)
     try await ConflictWork.prepare(owner)
+    try await FailoverWork.prepare(owner)
     try await WriteOrderWork.prepare(owner)
     try await LargeDirectoryWork.prepare(owner)
     let work = Workload(people, Transcript(), values, hasFaults: false)
