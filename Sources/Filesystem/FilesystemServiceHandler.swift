@@ -72,9 +72,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_CancelOperationRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CancelOperationResponse {
     let wasApplied = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
-      let asked = try OperationContext(caller, request.hasCancelled ? request.cancelled : nil)
-      let principal = try asked.writingPrincipal()
-      guard let operation = asked.operation else { throw .invalid(field: "cancelled") }
+      let principal = try OperationContext(caller: caller).writingPrincipal()
+      guard let operation = try? OperationID(request.cancelled) else { throw .invalid(field: "cancelled") }
       return try await self.filesystem.cancel(operation, of: principal)
     }
     return .with { $0.wasApplied = wasApplied }
