@@ -34,7 +34,7 @@ extension FilesystemServiceHandler {
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
     let holder = try LeaseHolderID(request: first.holder, caller)
-    do throws(SectorError) { try await self.filesystem.member?.admitLeaseHolder(holder) } catch {
+    do throws(SectorError) { try await self.filesystem.member?.admitLeaseHolder(holder, of: principal) } catch {
       throw FilesystemError.sector(error)
     }
     try await self.redirectUnlessServing(first.path, context)

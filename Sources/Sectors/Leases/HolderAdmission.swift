@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Synchronization
+internal import Trust
 
 /// Lets holders open their streams one at a time.
 ///
@@ -9,23 +10,24 @@ private import Synchronization
 final class HolderAdmission: Sendable {
   private struct Waiter {
     let holder: LeaseHolderID
-    let continuation: CheckedContinuation<Bool, Never>
+    let continuation: CheckedContinuation<Void, Never>
   }
 
   /// The time between two holders: several times as long as opening a stream takes.
   static let interval = Duration.milliseconds(2)
 
-  private let waiterCountMax: Int
+  /// Counts the holders that wait or have the turn.
+  private let places: SharedLimit
   private let pause: @Sendable () async -> Void
   /// In the order of their arrival. Nil while no holder has the turn.
   private let waiters = Mutex<[Waiter]?>(nil)
 
   /// - Parameter pause: takes the time of one turn.
   init(
-    waiterCountMax: Int = LeaseLimits.holdersMax,
+    places: SharedLimit = SharedLimit(LeaseLimits.holdersMax, ownMax: LeaseLimits.holdersPerPrincipalMax),
     pause: @escaping @Sendable () async -> Void = { try? await Task.sleep(for: HolderAdmission.interval) }
   ) {
-    (self.waiterCountMax, self.pause) = (waiterCountMax, pause)
+    (self.places, self.pause) = (places, pause)
   }
 
   var waiterCount: Int { self.waiters.withLock { $0?.count ?? 0 } }
@@ -33,19 +35,21 @@ final class HolderAdmission: Sendable {
   /// Returns when the holder may open its stream.
   ///
   /// - Parameter urgentHolders: returns the holders that go first.
-  /// - Throws: `busy` if too many holders are waiting.
-  func admit(_ holder: LeaseHolderID, urgentHolders: () -> Set<LeaseHolderID>) async throws(SectorError) {
-    let hasTurn = await withCheckedContinuation { continuation in
+  /// - Throws: `busy` if the principal's holders already have its share of the queue.
+  func admit(
+    _ holder: LeaseHolderID, of principal: TreePath, urgentHolders: () -> Set<LeaseHolderID>
+  ) async throws(SectorError) {
+    guard let place = self.places.reserve(for: principal) else { throw .busy }
+    defer { withExtendedLifetime(place) {} }
+    await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
       self.waiters.withLock { waiters in
-        guard let count = waiters?.count else {
+        guard waiters != nil else {
           waiters = []
-          return continuation.resume(returning: true)
+          return continuation.resume()
         }
-        guard count < self.waiterCountMax else { return continuation.resume(returning: false) }
         waiters?.append(Waiter(holder: holder, continuation: continuation))
       }
     }
-    guard hasTurn else { throw .busy }
     await self.pause()
     self.passTurn(preferring: urgentHolders())
   }
@@ -54,7 +58,7 @@ final class HolderAdmission: Sendable {
     self.waiters.withLock { waiters in
       guard waiters?.isEmpty == false else { return waiters = nil }
       let index = urgent.isEmpty ? nil : waiters?.firstIndex { urgent.contains($0.holder) }
-      waiters?.remove(at: index ?? 0).continuation.resume(returning: true)
+      waiters?.remove(at: index ?? 0).continuation.resume()
     }
   }
 }

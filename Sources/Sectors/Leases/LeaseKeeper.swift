@@ -97,8 +97,8 @@ package final class LeaseKeeper: Sendable {
   // MARK: Holders
 
   /// Returns when a holder may open its stream. Holders for which a commit waits go first.
-  func admit(_ holder: LeaseHolderID) async throws(SectorError) {
-    try await self.admission.admit(holder) {
+  func admit(_ holder: LeaseHolderID, of principal: TreePath) async throws(SectorError) {
+    try await self.admission.admit(holder, of: principal) {
       let awaited = self.listeners.withLock { $0.waiters.values.flatMap(\.deadlines.keys) }
       return self.state.withLock { state in Set(awaited.compactMap { state.table.recalls[$0]?.holder }) }
     }

@@ -25,9 +25,9 @@ extension SectorCluster {
   /// Returns when this member has time for another lease holder. Call this before any other work for its stream.
   ///
   /// - Throws: `notLeader`; `busy`.
-  package func admitLeaseHolder(_ holder: LeaseHolderID) async throws(SectorError) {
+  package func admitLeaseHolder(_ holder: LeaseHolderID, of principal: TreePath) async throws(SectorError) {
     try await self.requireLeadingTerm()
-    try await self.leases.admit(holder)
+    try await self.leases.admit(holder, of: principal)
   }
 
   /// Opens the stream of a lease holder at the leader. Close it with ``LeaseKeeper/close(_:)``.
