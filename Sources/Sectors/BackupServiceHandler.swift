@@ -19,6 +19,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   private let cluster: SectorCluster
   private let onStaleBackup: @Sendable () -> Void
   private let backupLock = BackupLock()
+  private let damagedPage = DamagedPagePosition()
 
   /// A client that reads nothing for this long is disconnected: while its snapshot is open, the disk fills up.
   private static let idleTimeout = Duration.seconds(60)
@@ -129,9 +130,11 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       let snapshot = try await self.cluster.store.snapshot()
       // While the snapshot is open, the space of removed data is not freed.
       defer { snapshot.close() }
+      // The client tries another member only if it has no header yet. So look for known damage before the header.
+      if let cursor = self.damagedPage.take() { _ = try await self.readPage(snapshot, after: cursor, watch) }
+      var page = try await self.readPage(snapshot, after: nil, watch)
       try await begin(self.header(snapshot, time))
       var tally = BackupTally()
-      var page = try await self.readPage(snapshot, after: nil, watch)
       while true {
         let next = page.next
         // Read the next page from disk while this one is sent.
@@ -144,8 +147,11 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         page = following
       }
       return tally.trailer(of: self.cluster.generation)
+    } catch StoreError.damaged(.fact) where self.cluster.hasOtherVoters {
+      // Facts are rows of the index, too.
+      throw SectorError.notServing
     } catch let error as StoreError {
-      throw self.cluster.errorNamingDamage(error)
+      throw self.cluster.error(error)
     }
   }
 
@@ -185,11 +191,16 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, _ watch: StalledClientDetector
   ) async throws(StoreError) -> BackupPage {
     let cluster = self.cluster
-    return try await SectorCluster.readHealing { place in
-      defer { watch.noteActivity() }
-      return await cluster.healForSnapshot(place)
-    } _: { (lostGroups) throws(StoreError) in
-      try await self.readPageWithoutHealing(snapshot, after: cursor, lostGroups)
+    do throws(StoreError) {
+      return try await SectorCluster.readHealing { place in
+        defer { watch.noteActivity() }
+        return await cluster.healForSnapshot(place)
+      } _: { (lostGroups) throws(StoreError) in
+        try await self.readPageWithoutHealing(snapshot, after: cursor, lostGroups)
+      }
+    } catch {
+      if case .damaged = error, let cursor { self.damagedPage.set(cursor) }
+      throw error
     }
   }
 
@@ -260,6 +271,16 @@ private struct BackupTally {
       $0.omittedDamagedFiles = self.damagedInodeCount - UInt64(self.damagedInodes.count)
     }
   }
+}
+
+/// The position of the page at which damage has ended the last backup.
+private final class DamagedPagePosition: Sendable {
+  private let cursor = Mutex<SnapshotCursor?>(nil)
+
+  func set(_ cursor: SnapshotCursor) { self.cursor.withLock { $0 = cursor } }
+
+  /// Returns the position, and forgets it.
+  func take() -> SnapshotCursor? { self.cursor.withLock { $0.take() } }
 }
 
 /// Allows one backup at a time.

@@ -186,12 +186,14 @@ extension SectorCluster {
     .init(key: self.memberFactKey(member), value: path.bytes)
   }
 
+  var hasOtherVoters: Bool { self.replica.status.membership.voters.contains { $0 != self.replica.member } }
+
   /// Translates an error of the store or the replica. Damage of the index is `notServing` if another member votes: that
   /// member has its own index, so the caller must try there.
   func error(_ error: StoreError) -> SectorError {
     switch error {
     case .damaged(.index), .damaged(.session), .damaged(.certificate), .damaged(.record), .damaged(.blockMap):
-      if self.replica.status.membership.voters.contains(where: { $0 != self.replica.member }) { return .notServing }
+      if self.hasOtherVoters { return .notServing }
     default: break
     }
     return self.errorNamingDamage(error)

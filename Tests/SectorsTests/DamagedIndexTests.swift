@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeSchema
 import Foundation
+import GRPCCore
 import Inodes
 import SectorStore
 import Sectors
+import Synchronization
 import TestClusters
 import TestDomains
 import Testing
+import Transport
 import Trust
 
 @Suite("Requests that meet a damaged index", .timeLimit(.minutes(15)))
@@ -38,6 +42,64 @@ struct DamagedIndexTests {
     await #expect(throws: SectorError.dataLoss(nil, place: .store("session"))) {
       try await group.result(of: operation, by: owner.path)
     }
+  }
+
+  @Test("A member refuses a backup before its header, so that the client tries another member")
+  func backup() async throws {
+    try await ThreeMembers.with { cluster in
+      let number = try await cluster.leader()
+      let (group, owner) = (cluster.members[number].group, cluster.members[number].principal)
+      let operation = try await self.commitOperation(in: group, by: owner)
+      try await self.damageResult(in: group.store, at: "\(cluster.directory)/\(number + 1)")
+      try await TestServer.with(group, as: owner, in: cluster.domain) { server in
+        let outcome = await self.failingBackup(from: server, as: owner)
+        #expect(outcome.reason == "NOT_SERVING" && !outcome.hasBegun)
+      }
+      let session = try #require(SessionID(operation.session))
+      #expect(group.store.knownDamage.places == [.session(session)])
+    }
+  }
+
+  @Test("After damage has ended a backup midway, the member refuses the next backups before their headers")
+  func longBackup() async throws {
+    try await ThreeMembers.with { cluster in
+      // Results follow the sectors, which fill the first page.
+      for _ in 0...SnapshotLimits.diskBatchByteCount / (64 * 4_096) { _ = try await cluster.writeFile(sectorCount: 64) }
+      let number = try await cluster.leader()
+      let (group, owner) = (cluster.members[number].group, cluster.members[number].principal)
+      _ = try await self.commitOperation(in: group, by: owner)
+      try await self.damageResult(in: group.store, at: "\(cluster.directory)/\(number + 1)")
+      try await TestServer.with(group, as: owner, in: cluster.domain) { server in
+        for isFirst in [true, false, false] {
+          let outcome = await self.failingBackup(from: server, as: owner)
+          #expect(outcome.reason == "NOT_SERVING" && outcome.hasBegun == isFirst)
+        }
+      }
+    }
+  }
+
+  @Test("A backup from the only member of a cluster fails with data loss")
+  func backupAlone() async throws {
+    try await withService { service in
+      let test = service.test
+      _ = try await self.commitOperation(in: test.group, by: test.member)
+      try await self.damageResult(in: test.group.store, at: "\(test.directory)/store")
+      #expect(await self.failingBackup(from: service.server, as: test.domain.ann).reason == "DATA_LOSS")
+    }
+  }
+
+  private func failingBackup(from server: TestServer, as caller: TestPrincipal) async -> (
+    reason: String?, hasBegun: Bool
+  ) {
+    let hasBegun = Mutex(false)
+    let status = await failure {
+      try await server.call(as: caller) { connection in
+        try await Blocktree_V1_BackupService.Client(wrapping: connection.connection.client).backup(.init()) {
+          for try await _ in $0.messages { hasBegun.withLock { $0 = true } }
+        }
+      }
+    }
+    return (status.reason, hasBegun.withLock { $0 })
   }
 
   private func commitOperation(in group: SectorCluster, by owner: TestPrincipal) async throws -> OperationID {

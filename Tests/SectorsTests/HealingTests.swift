@@ -362,7 +362,7 @@ private func wantedBlock(_ inode: TestInode, _ index: UInt64, _ bytes: [UInt8]) 
 
 extension ThreeMembers {
   /// Writes a file and waits until all members have applied it.
-  fileprivate func writeFile(sectorCount: UInt64) async throws -> TestInode {
+  func writeFile(sectorCount: UInt64) async throws -> TestInode {
     let leader = self.members[try await self.leader()]
     let number = file(try await leader.group.allocateInodes(1))
     var inode = TestInode(

@@ -48,11 +48,25 @@ package final class StoreSnapshot: Sendable {
   /// after; nil if the last item is ``SnapshotItem/end(_:)``.
   ///
   /// Throws `damaged` with the place of a damaged row or block, and `closed` if the snapshot or the store was closed.
+  /// Adds a damaged row to ``SectorStore/knownDamage``.
   ///
   /// - Parameter lostGroups: groups whose damaged blocks cannot be repaired. These blocks do not end the read: the
   ///   items contain a ``LostBlockPlaceholder`` for each.
   package func items(
     after cursor: SnapshotCursor? = nil, byteCountMax: Int, lostGroups: Set<BlockGroupKey> = []
+  ) throws(StoreError) -> (items: [SnapshotItem], next: SnapshotCursor?) {
+    do throws(StoreError) {
+      return try self.readItems(after: cursor, byteCountMax: byteCountMax, lostGroups: lostGroups)
+    } catch {
+      // The caller repairs damaged blocks.
+      if case .damaged(.block) = error { throw error }
+      self.storeState.reportDamage(error)
+      throw error
+    }
+  }
+
+  private func readItems(
+    after cursor: SnapshotCursor?, byteCountMax: Int, lostGroups: Set<BlockGroupKey>
   ) throws(StoreError) -> (items: [SnapshotItem], next: SnapshotCursor?) {
     try self.storeState.throwIfFailed()
     if cursor == .end { return ([], nil) }
