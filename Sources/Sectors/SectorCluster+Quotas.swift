@@ -134,6 +134,29 @@ extension SectorCluster {
     return hasOverflown ? .max : needed - min(needed, quota.limit)
   }
 
+  /// How many names of an inode must be deleted before it no longer counts towards an exceeded limit.
+  ///
+  /// - Returns: nil if deleting them frees nothing, because another cluster stores the inode, or because it is open.
+  ///   Only the leader knows open files.
+  package func nameCountToFree(_ record: InodeRecord, for refused: ExceededQuota) async throws(SectorError) -> Int? {
+    guard record.fileID.generation == self.generation else { return nil }
+    let parents = record.links.part.parents
+    var count = parents.count
+    if count > 1, refused.directory != nil {
+      // A name outside of the limited directory does not count, even if it remains.
+      for parent in parents {
+        let quotas = try await self.possiblyStaleQuotas(covering: parent, owner: nil)
+        if !quotas.contains(where: { $0.scope == refused.scope }) { count -= 1 }
+      }
+    }
+    // An open file still counts after it has lost its last name.
+    if count == parents.count, record.attributes.part.type == .file {
+      let now = self.monotonicNow()
+      if self.state.withLock({ $0.openInodes.isOpen(record.fileID.inode, at: now) }) { return nil }
+    }
+    return max(count, 1)
+  }
+
   /// Limits the space for everything below a directory, or removes that limit. Durable on return.
   ///
   /// - Parameters:

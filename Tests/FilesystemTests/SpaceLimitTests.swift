@@ -264,6 +264,44 @@ struct SpaceLimitTests {
     }
   }
 
+  /// A second use of a file in the trash.
+  enum OtherUse: CaseIterable {
+    case open, nameWithinLimit, nameOutsideOfLimit, nameInTrash
+  }
+
+  @Test("A file in the trash makes room only if deleting it frees its space", arguments: OtherUse.allCases)
+  func trashInUse(_ use: OtherUse) async throws {
+    try await Self.withDomain { group, filesystem in
+      let home = try await filesystem.makeDirectory("/home")
+      var change = AttributeChange()
+      change.trash = try TrashRule(keptSeconds: 86_400)
+      _ = try await filesystem.setAttributes(path("/home"), follow: true, change, filesystem.asOwner)
+      await filesystem.registerTrashIgnoringErrors()
+      try await group.limit(home, "/home", to: 10 * Self.sector)
+      try await filesystem.put("/home/small", Self.bytes(1))
+      let large = try await filesystem.put("/home/large", Self.bytes(8))
+      if use != .open {
+        let link = path(use == .nameOutsideOfLimit ? "/link" : "/home/link")
+        _ = try await filesystem.makeLink(path("/home/large"), as: link, filesystem.asOwner)
+      }
+      for name in ["small", "large"] + (use == .nameInTrash ? ["link"] : []) {
+        _ = try await filesystem.remove(
+          path("/home/\(name)"), expecting: .any, keeping: .withContents, filesystem.asOwner)
+      }
+      if use == .open { try await group.keepOpen([OpenInode(large.fileID, opening: .random())], closed: []) }
+      guard use == .open || use == .nameWithinLimit else {
+        try await filesystem.put("/home/new", Self.bytes(4))
+        #expect(try await filesystem.get("/home/new") == Self.bytes(4))
+        return
+      }
+      try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(4)) }
+      let entries = try await filesystem.list(
+        path("/home"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
+      ).entries
+      #expect(Set(entries.compactMap { $0.trash?.nameInDirectory.original.description }) == ["small", "large"])
+    }
+  }
+
   @Test("The trash also makes room for a long upload, which is stored in several pieces")
   func longUpload() async throws {
     try await Self.withDomain { group, filesystem in

@@ -53,7 +53,7 @@ extension Filesystem {
     let items = try await scan.oldestItems(below: start, ofOwner: refused.isForOwner ? refused.path : nil)
     if items.isEmpty { return .noItems }
     // If the change does not fit in any case, it must not cost the user the trash.
-    guard try await scan.canFree(missing) else { return .tooFewItems }
+    guard try await scan.canFree(missing, for: refused) else { return .tooFewItems }
     for item in items {
       try await scan.delete(item)
       missing = try await self.missingByteCount(for: refused, member)

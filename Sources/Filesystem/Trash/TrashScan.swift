@@ -26,6 +26,8 @@ struct TrashScan: Sendable {
   private var searchDeadline: ContinuousClock.Instant?
   /// The path of the owner whose items to search for; nil for all owners.
   private var searchedOwner: String?
+  /// For files with several names, how many of them ``canFree(_:for:)`` has found. ``searchTimeout`` limits its size.
+  private var foundNameCounts: [FileID: Int] = [:]
   /// The longest search, because a client is waiting for it. The items that were found until then are used.
   private static let searchTimeout = Duration.seconds(10)
   /// The most former versions in one directory that a check compares. Limits the memory that they need.
@@ -65,12 +67,13 @@ struct TrashScan: Sendable {
     return self.oldestItems?.oldest ?? []
   }
 
-  /// Whether deleting the items that were found can free this many bytes. Also true if the trash is too large to tell.
-  func canFree(_ byteCount: UInt64) async throws(FilesystemError) -> Bool {
+  /// Whether deleting the items that were found can free this many bytes below a limit. Also true if the trash is too
+  /// large to tell. Call this once.
+  mutating func canFree(_ byteCount: UInt64, for refused: ExceededQuota) async throws(FilesystemError) -> Bool {
     guard let items = self.oldestItems, items.retainsAllAddedItems else { return true }
     var missing = byteCount
     for item in items.oldest where missing > 0 {
-      try await self.subtractBytes(of: item.entry, from: &missing, depth: 0)
+      try await self.subtractBytes(of: item.entry, from: &missing, for: refused, depth: 0)
     }
     return missing == 0 || self.isSearchOver
   }
@@ -78,14 +81,16 @@ struct TrashScan: Sendable {
   private var isSearchOver: Bool { self.searchDeadline.map { .now >= $0 } ?? false }
 
   /// Subtracts the bytes that deleting an entry frees, with everything in it. Ends at 0.
-  private func subtractBytes(
-    of entry: DirectoryEntry, from missing: inout UInt64, depth: Int
+  private mutating func subtractBytes(
+    of entry: DirectoryEntry, from missing: inout UInt64, for refused: ExceededQuota, depth: Int
   ) async throws(FilesystemError) {
     try self.requireStillLeading()
     guard depth < Self.depthMax, !self.isSearchOver else { return }
     do throws(FilesystemError) {
       guard let record = try await self.filesystem.newestRecord(entry.fileID) else { return }
-      if self.searchedOwner.map({ record.attributes.part.rules.owner.description == $0 }) ?? true {
+      if self.searchedOwner.map({ record.attributes.part.rules.owner.description == $0 }) ?? true,
+        try await self.countName(of: record, for: refused)
+      {
         missing -= min(missing, record.countedByteCount)
       }
       guard entry.type == .directory else { return }
@@ -94,13 +99,28 @@ struct TrashScan: Sendable {
       var scan = DirectoryScan(state)
       while missing > 0, let page = try await self.filesystem.nextPage(of: &scan) {
         for child in page.entries where missing > 0 {
-          try await self.subtractBytes(of: child, from: &missing, depth: depth + 1)
+          try await self.subtractBytes(of: child, from: &missing, for: refused, depth: depth + 1)
         }
       }
     } catch {
       // A damaged item cannot be deleted. Continue with the others.
       if case .taskStopped = error { throw error }
     }
+  }
+
+  /// Counts a name in the trash. Returns whether deleting it and the names counted before frees the inode's space.
+  private mutating func countName(
+    of record: InodeRecord, for refused: ExceededQuota
+  ) async throws(FilesystemError) -> Bool {
+    guard let member = self.filesystem.member else { return false }
+    let needed: Int?
+    do throws(SectorError) { needed = try await member.nameCountToFree(record, for: refused) } catch {
+      throw FilesystemError(error, sectorSize: member.sectorSize)
+    }
+    guard let needed else { return false }
+    if needed == 1 { return true }
+    self.foundNameCounts[record.fileID, default: 0] += 1
+    return self.foundNameCounts[record.fileID] == needed
   }
 
   /// Deletes an item, unless it is changing or damaged.
