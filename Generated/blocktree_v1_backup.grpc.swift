@@ -110,8 +110,8 @@ extension Blocktree_V1_BackupService {
         /// > error.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-        /// > damaged, with the metadata "part" and its place.
+        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_BackupRequest` messages.
@@ -194,8 +194,8 @@ extension Blocktree_V1_BackupService {
         /// > error.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-        /// > damaged, with the metadata "part" and its place.
+        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -276,8 +276,8 @@ extension Blocktree_V1_BackupService {
         /// > error.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-        /// > damaged, with the metadata "part" and its place.
+        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_BackupRequest` message.
@@ -446,8 +446,8 @@ extension Blocktree_V1_BackupService {
         /// > error.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-        /// > damaged, with the metadata "part" and its place.
+        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -548,8 +548,8 @@ extension Blocktree_V1_BackupService {
         /// > error.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-        /// > damaged, with the metadata "part" and its place.
+        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -651,8 +651,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > error.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-    /// > damaged, with the metadata "part" and its place.
+    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+    /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -743,8 +743,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > error.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-    /// > damaged, with the metadata "part" and its place.
+    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+    /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
     ///
     /// - Parameters:
     ///   - message: request message to send.

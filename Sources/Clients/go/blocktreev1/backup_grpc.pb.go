@@ -40,8 +40,8 @@ type BackupServiceClient interface {
 	// error.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-	// damaged, with the metadata "part" and its place.
+	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (BackupService_BackupClient, error)
 	// Sends only the data that the caller does not have from earlier backups, which may come from any member.
 	//
@@ -155,8 +155,8 @@ type BackupServiceServer interface {
 	// error.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds; DATA_LOSS if the store's index is
-	// damaged, with the metadata "part" and its place.
+	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
 	Backup(*BackupRequest, BackupService_BackupServer) error
 	// Sends only the data that the caller does not have from earlier backups, which may come from any member.
 	//
