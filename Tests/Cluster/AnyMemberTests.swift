@@ -42,7 +42,7 @@ struct AnyMemberTests {
 
   @Test("each member performs a change once, and the other members recognize a retry")
   func operations() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       // Call each member, so that at least two calls reach a follower.
       for member in cluster.members {
         let other = (member + 1) % cluster.count
@@ -152,7 +152,7 @@ struct AnyMemberTests {
 
   @Test("a follower changes keys and the trash, and the leader does the work that follows")
   func tasks() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       _ = try await cluster.addUser("/ann")
       let leader = try await cluster.leader()
       let follower = (leader + 1) % cluster.count
@@ -214,7 +214,7 @@ struct AnyMemberTests {
 
   @Test("a follower names the leader to clients that ask for the leader, and in sessions, as earlier releases expect")
   func leaderOnly() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       var number = 0
       // The leader may change at any time, so try again.
       try await eventually("a follower names the leader") {
@@ -262,7 +262,7 @@ struct AnyMemberTests {
 
   @Test("each member permits a caller what the leader permits, and refuses a removed user")
   func rights() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       let ann = try await cluster.addUser("/ann")
       try await cluster.withClient { owner in
         try await owner.makeDirectory("/closed", mode: 0o700)
@@ -291,7 +291,7 @@ struct AnyMemberTests {
       let follower = (try await cluster.leader() + 1) % cluster.count
       try await cluster.withConnection(to: follower, as: ann) { connection in
         let files = Files.Client(wrapping: connection.client)
-        try await cluster.btrpc("user", "remove", "/ann")
+        try await cluster.withClient { try await $0.removeCredential("/ann") }
         #expect(await Self.reason { _ = try await files.makeDirectory(.with { $0.path = "/open/late" }) } != nil)
       }
       try await cluster.withClient { owner in

@@ -13,7 +13,7 @@ struct ClusterMembershipTests {
   @Test("a cluster grows from one member to five under load, shrinks to one again, and loses nothing")
   func growAndShrink() async throws {
     var random = SeededRandom(for: "grow and shrink")
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
       try await workload.run { load in
@@ -43,7 +43,7 @@ struct ClusterMembershipTests {
   func noFailures() async throws {
     let random = SeededRandom(for: "no failures")
     // The clients know both first members, and one of these stays.
-    try await DaemonCluster.with(2) { cluster in
+    try await EmbeddedCluster.with(2) { cluster in
       let workload = Workload(cluster, seed: random.seed, failsNever: true)
       try await workload.prepare()
       try await workload.run { load in
@@ -90,12 +90,12 @@ struct ClusterMembershipTests {
 
   @Test("a cluster of two goes on when one member's credential loses the service 'sector'")
   func serviceLost() async throws {
-    try await DaemonCluster.with(2) { cluster in
+    try await EmbeddedCluster.with(2) { cluster in
       let leader = try await cluster.leader()
       let other = 1 - leader
       // The leader needs the other member's vote to remove it, so that member must leave before it is refused.
-      try await cluster.changeServices(of: other, to: "filesystem")
-      try await cluster.stop(other)
+      try await cluster.changeServices(of: other, to: ["filesystem"])
+      await cluster.stop(other)
       try await cluster.withClient { client in
         try await client.makeDirectory("/after")
         #expect(try await client.stat("/after").type == .directory)

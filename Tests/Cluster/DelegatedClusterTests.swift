@@ -165,19 +165,14 @@ struct DelegatedClusterTests {
 
   @Test("a delegated cluster locks out a process whose credential is removed, and goes on without it")
   func revoked() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       let site = try await cluster.add(3, to: "/site")
-      let revoked = site[2]
-      try await cluster.btrpc("process", "remove", cluster.path(of: revoked))
-      cluster.forget(revoked)
-      try await cluster.settle("/site")
+      try await cluster.revoke(site[2])
       try await cluster.withClient { client in
         try await client.write([1], to: "/site/file")
         // Of the last two processes, one can be removed, but not both.
-        try await cluster.btrpc("process", "remove", cluster.path(of: site[1]))
-        cluster.forget(site[1])
-        try await cluster.settle("/site")
+        try await cluster.revoke(site[1])
         let error = await #expect(throws: BlocktreeError.self) { try await client.remove(cluster.path(of: site[0])) }
         #expect(error?.reason?.rawValue == "DELEGATED", "\(String(describing: error))")
         #expect(try await client.readAll("/site/file").bytes == [1])

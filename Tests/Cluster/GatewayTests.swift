@@ -44,7 +44,8 @@ struct GatewayTests {
   }
 
   /// The bytes that a member has sent in plain text and sealed.
-  private static func sent(_ cluster: DaemonCluster, by member: Int) async throws -> (plain: Double, sealed: Double) {
+  private static func sent(_ cluster: some LiveCluster, by member: Int) async throws -> (plain: Double, sealed: Double)
+  {
     (
       try await cluster.metric("blocktree_plain_bytes_sent_total", of: member),
       try await cluster.metric("blocktree_sealed_bytes_sent_total", of: member)
@@ -53,9 +54,9 @@ struct GatewayTests {
 
   @Test("a gateway serves the root directory, and passes on to a member what only members do")
   func root() async throws {
-    try await DaemonCluster.with(1, metrics: true) { cluster in
+    try await EmbeddedCluster.with(1, metrics: true) { cluster in
       let gateway = try await cluster.addGateway()
-      let owner = try cluster.profile(Profile(contentsOf: cluster.profileDirectory), startingFrom: [gateway])
+      let owner = try cluster.profile(startingFrom: gateway)
       let ann = try await cluster.addUser("/ann")
       try await withClient(owner) { client in
         // The profile has only the gateway's address, so all calls go there unless the gateway redirects them.
@@ -93,7 +94,7 @@ struct GatewayTests {
     try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { client in _ = try await client.makeDirectory("/dir") }
       let gateway = try await cluster.addGateway(to: "/dir")
-      let owner = try cluster.profile(startingFrom: [gateway])
+      let owner = try cluster.profile(startingFrom: gateway)
       try await withClient(owner) { client in
         try await Self.useFiles(in: "/dir", client)
         #expect(try await client.stat("/dir/work").id.generation == 1)
@@ -143,12 +144,12 @@ struct GatewayTests {
 
   @Test("a gateway that gets the service 'sector' begins a cluster for its directory")
   func becomesMember() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { client in _ = try await client.makeDirectory("/dir") }
       // While the root's cluster serves the directory, the gateway stores that cluster's generation.
       let process = try await cluster.addGateway(to: "/dir")
-      try await cluster.stop(process)
-      try await cluster.changeServices(of: process, to: "sector,filesystem")
+      await cluster.stop(process)
+      try await cluster.changeServices(of: process, to: ["sector", "filesystem"])
       try await cluster.start(process)
       try await cluster.withClient { client in
         try await eventually("the process stores new files") {

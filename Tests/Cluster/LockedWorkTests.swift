@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import DaemonClusters
 import TestSupport
 import Testing
 

@@ -198,7 +198,7 @@ struct OpenFileTests {
         for member in cluster.members {
           for _ in 0..<2 {
             group.addTask {
-              try await withClient(cluster.profile(startingFrom: [member])) { client in
+              try await withClient(cluster.profile(startingFrom: member)) { client in
                 for _ in 0..<12 {
                   try await client.withOpenFile(Self.path, writes: true) { file in
                     // Without a leader, this may take a few attempts.

@@ -19,11 +19,12 @@ struct RevokedLeaderTests {
     try await eventually("\(path) is written") { (try? await client.write([1], to: path)) != nil }
   }
 
-  private static func revoke(_ leader: Int, in site: String, of cluster: DaemonCluster) async throws {
+  /// - Parameter revoke: removes the leader's credential, and waits until the other members go on without it.
+  private static func expectHandover(
+    from leader: Int, in site: String, of cluster: some LiveCluster, revoke: () async throws -> Void
+  ) async throws {
     try await cluster.withClient { try await Self.write(site + "/before", $0) }
-    try await cluster.btrpc("process", "remove", cluster.path(of: leader))
-    cluster.forget(leader)
-    try await cluster.settle(site)
+    try await revoke()
     try await cluster.withClient { client in
       #expect(try await client.readAll(site + "/before").bytes == [1])
       try await Self.write(site + "/after", client)
@@ -34,10 +35,11 @@ struct RevokedLeaderTests {
 
   @Test("a removed leader hands over and leaves on request, even if that needs both votes of two")
   func handsOver() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       try await cluster.add(2, to: "/site")
-      try await Self.revoke(try await cluster.leader(of: "/site"), in: "/site", of: cluster)
+      let leader = try await cluster.leader(of: "/site")
+      try await Self.expectHandover(from: leader, in: "/site", of: cluster) { try await cluster.revoke(leader) }
     }
   }
 
@@ -50,7 +52,11 @@ struct RevokedLeaderTests {
       let site = try await cluster.add(3, to: "/site")
       let leader = try await cluster.leader(of: "/site")
       try await cluster.keepNewConnections(from: site.filter { $0 != leader }, to: leader)
-      try await Self.revoke(leader, in: "/site", of: cluster)
+      try await Self.expectHandover(from: leader, in: "/site", of: cluster) {
+        try await cluster.btrpc("process", "remove", cluster.path(of: leader))
+        cluster.forget(leader)
+        try await cluster.settle("/site")
+      }
     }
   }
 
@@ -60,10 +66,10 @@ struct RevokedLeaderTests {
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       let site = try await cluster.add(3, to: "/site")
       let leader = try await cluster.leader(of: "/site")
-      let alone = try cluster.profile(startingFrom: [leader])
+      let alone = try cluster.profile(startingFrom: leader)
       // This client calls the removed leader first each time.
       let others = site.filter { $0 != leader }
-      let profile = try cluster.profile(startingFrom: [leader] + others + [0])
+      let profile = try cluster.profile(cluster.profile, startingFrom: [leader] + others + [0])
       try await withClient(profile) { client in
         try await client.write([1], to: "/site/file")
         try await client.remove(cluster.path(of: leader))

@@ -95,8 +95,8 @@ struct TraceTests {
         "BLOCKTREE_TRACES_ENDPOINT": collector.endpoint, "BLOCKTREE_TRACES_RATIO": "1",
         "BLOCKTREE_TRACES_PATHS": "true",
       ]
-      try await DaemonCluster.with(settings: settings) { cluster in
-        try await cluster.btrpc("mkdir", "/shown")
+      try await EmbeddedCluster.with(settings: settings) { cluster in
+        try await cluster.withClient { _ = try await $0.makeDirectory("/shown") }
         try await eventually("the span comes") { collector.spans.contains { $0["blocktree.path"] == "/shown" } }
       }
     }

@@ -71,7 +71,7 @@ struct WatchTests {
 
   @Test("each member serves a watch, and continues that of another one")
   func members() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    try await EmbeddedCluster.with(3) { cluster in
       _ = try await cluster.withClient { try await $0.makeDirectory("/in") }
       var position = try await Self.next(at: 0, cluster).position
       for member in cluster.members {
@@ -112,7 +112,7 @@ struct WatchTests {
 
   @Test("a watch ends with its client")
   func clients() async throws {
-    try await DaemonCluster.with(1) { cluster in
+    try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withConnection(to: 0) { connection in
         let files = Blocktree_V1_FilesystemService.Client(wrapping: connection.client)
         // More than one user may have at the same time.
@@ -127,7 +127,7 @@ struct WatchTests {
 
   /// The next report of a member to a plain client. Without a position, that is the first one.
   private static func next(
-    at member: Int, after position: Data = Data(), _ cluster: DaemonCluster
+    at member: Int, after position: Data = Data(), _ cluster: EmbeddedCluster
   ) async throws -> Blocktree_V1_WatchResponse {
     var report: Blocktree_V1_WatchResponse?
     // On a busy machine, an election can end the watch before its first report.
@@ -143,7 +143,7 @@ struct WatchTests {
   }
 
   private static func watchOnce(
-    at member: Int, after position: Data, _ cluster: DaemonCluster
+    at member: Int, after position: Data, _ cluster: EmbeddedCluster
   ) async throws -> Blocktree_V1_WatchResponse {
     try await cluster.withConnection(to: member) { connection in
       let request = Blocktree_V1_WatchRequest.with {

@@ -1,22 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-package import BlocktreeSchema
+import BlocktreeSchema
 import Foundation
-import GRPCCore
 import Glibc
-import NIOPosix
 import Synchronization
 package import TestSupport
 import Testing
-package import Transport
-package import Trust
 
 /// A domain for one test, served by real `btnode` processes, with functions that disturb processes, disks and networks.
 ///
-/// Members are counted from 0; member 0 is `/node1`. The number of a removed member is not used again. Releasing this
-/// object kills all processes.
-package final class DaemonCluster: Sendable {
+/// Releasing this object kills all processes.
+package final class DaemonCluster: LiveCluster {
   /// How the members are connected.
   package enum Network: Sendable {
     /// Each member has a loopback address of its own. Connections cannot be cut.
@@ -24,9 +19,6 @@ package final class DaemonCluster: Sendable {
     /// Each member has a network namespace.
     case namespaces
   }
-
-  /// The timeout of one status request.
-  private static let statusTimeout = Duration.seconds(5)
 
   private let scratch: Scratch
   private let namespaces: Namespaces?
@@ -142,25 +134,6 @@ package final class DaemonCluster: Sendable {
   }
   /// The owner's profile, for programs on the command line. They update the list of processes in it.
   package var profileDirectory: String { "\(self.directory(0))/profile" }
-
-  /// The owner's profile, with the addresses of all members.
-  package var profile: Profile {
-    get throws {
-      let addresses = self.state.withLock { state in state.members.compactMap { state.addresses[$0] } }
-      return try Profile(contentsOf: self.profileDirectory).starting(from: addresses)
-    }
-  }
-
-  /// The owner's profile, with the address of one member only.
-  package func profile(startingFrom member: Int) throws -> Profile {
-    let address = try #require(self.state.withLock { $0.addresses[member] })
-    return try Profile(contentsOf: self.profileDirectory).starting(from: [address])
-  }
-
-  /// Calls `body` with a client of the owner.
-  package func withClient<Result>(_ body: (Client) async throws -> Result) async throws -> Result {
-    try await BlocktreeClient.withClient(self.profile, body)
-  }
 
   /// Runs `btrpc` with the owner's profile, as a user does. Fails unless it succeeds.
   ///
@@ -352,11 +325,6 @@ package final class DaemonCluster: Sendable {
     return try Profile(contentsOf: directory).starting(from: addresses)
   }
 
-  /// A profile with the addresses of these members only.
-  package func profile(_ profile: Profile, startingFrom members: [Int]) throws -> Profile {
-    try profile.starting(from: self.state.withLock { state in members.compactMap { state.addresses[$0] } })
-  }
-
   /// The members in a directory, running or not.
   package func site(_ directory: String) -> [Int] { self.state.withLock { $0.sites[directory] ?? [] } }
 
@@ -366,9 +334,6 @@ package final class DaemonCluster: Sendable {
       for directory in state.sites.keys { state.sites[directory]?.removeAll { $0 == member } }
     }
   }
-
-  /// Waits until all members in a directory vote, and know the same leader in the same term.
-  package func settle(_ directory: String) async throws { try await self.settle(self.site(directory)) }
 
   /// Removes a process as a user does: removes its credential, waits until the other members go on without it, and
   /// stops it if it runs.
@@ -427,17 +392,18 @@ package final class DaemonCluster: Sendable {
 
   /// The members of the root directory's cluster, running or not.
   package var members: [Int] { self.state.withLock { $0.members } }
-  package var count: Int { self.members.count }
 
   package func isRunning(_ member: Int) -> Bool { self.process(member)?.isRunning ?? false }
+
+  package func canAnswer(_ member: Int) -> Bool {
+    self.isRunning(member) && !self.state.withLock { $0.paused.contains(member) }
+  }
+
+  package func knownAddress(of member: Int) -> String? { self.state.withLock { $0.addresses[member] } }
 
   private func process(_ member: Int) -> Program? { self.state.withLock { $0.processes[member] } }
 
   package func pid(of member: Int) -> Int32? { self.process(member)?.id }
-
-  /// Slower than the default, because tests run many debug builds on a small machine. With the default, the idle
-  /// members of each cluster took a third of a processor.
-  private static let settings = ["BLOCKTREE_CLUSTER_HEARTBEAT_MILLISECONDS": "100"]
 
   /// Starts a stopped member, and waits until it serves.
   ///
@@ -447,8 +413,7 @@ package final class DaemonCluster: Sendable {
     let arguments = ["run", "--dir", self.directory(member)] + (address.map { ["--listen", $0] } ?? [])
     let btnode = self.release.program("btnode")
     let (program, all) = try self.namespaces?.command(of: member, btnode, arguments) ?? (btnode, arguments)
-    var settings = self.settings.merging(Self.settings) { own, _ in own }
-    if self.hasMetrics { settings["BLOCKTREE_METRICS_LISTEN"] = "\(try self.host(of: member)):\(Self.metricsPort)" }
+    let settings = try self.environment(of: member, adding: self.settings, metrics: self.hasMetrics)
     let process = try Program(program, all, environment: settings, log: self.log(member), isStoppable: true)
     self.state.withLock { $0.processes[member] = process }
     try await process.ready()
@@ -558,117 +523,7 @@ package final class DaemonCluster: Sendable {
     [Namespaces.Cut(sender: one, receiver: other), Namespaces.Cut(sender: other, receiver: one)]
   }
 
-  // MARK: Status and metrics
-
-  /// Always free, because no other process uses the member's address.
-  private static let metricsPort = 9_464
-
-  package func networkAddress(of member: Int) throws -> NetworkAddress {
-    try NetworkAddress(parsing: try #require(self.state.withLock { $0.addresses[member] }))
-  }
-
-  private func host(of member: Int) throws -> String {
-    let address = try #require(self.state.withLock { $0.addresses[member] })
-    return String(address.split(separator: ":")[0])
-  }
-
-  /// The sum of a member's samples with this name and all of these labels.
-  package func metric(_ name: String, of member: Int, _ labels: [String: String] = [:]) async throws -> Double {
-    let page = try await MetricsPage.read(from: try self.host(of: member), port: Self.metricsPort)
-    return page.sum(of: name, labels)
-  }
-
-  /// Calls `body` with a connection to exactly this member. Calls are those of a plain gRPC client, which follows no
-  /// redirects.
-  ///
-  /// - Parameter caller: the caller's profile; nil for the owner.
-  package func withConnection<Result: Sendable>(
-    to member: Int, as caller: Profile? = nil, _ body: (NodeConnection) async throws -> Result
-  ) async throws -> Result {
-    let profile = try caller ?? Profile(contentsOf: self.profileDirectory)
-    let identity = profile.caller.map {
-      TransportSecurity.Identity(chain: $0.credential.chain, key: $0.keys.signing)
-    }
-    let security = try TransportSecurity(root: profile.root, identity: identity)
-    let address = try NetworkAddress(parsing: self.state.withLock { $0.addresses[member] } ?? "")
-    return try await Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
-      .withConnection(to: address, expecting: TreePath(parsing: self.path(of: member)), body)
-  }
-
-  /// The status of a running member. Asks again if a busy member does not answer in time.
-  package func status(of member: Int) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    var status: Blocktree_V1_ClusterServiceGetStatusResponse?
-    try await eventually("member \(member) says how it is") {
-      status = try? await self.statusNow(of: member)
-      return status != nil
-    }
-    return try #require(status)
-  }
-
-  /// The status of a member. Fails if it does not answer the first request.
-  package func statusNow(of member: Int) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    try await self.withConnection(to: member) { connection in
-      var options = CallOptions.defaults
-      options.timeout = Self.statusTimeout
-      return try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
-        .getStatus(.init(), options: options)
-    }
-  }
-
-  /// The role of a member in its term; nil if it does not answer.
-  package func role(of member: Int) async -> Blocktree_V1_ClusterRole? {
-    guard self.isRunning(member), !self.state.withLock({ $0.paused.contains(member) }) else { return nil }
-    return try? await self.statusNow(of: member).role
-  }
-
-  /// Waits until all members vote, and know the same leader in the same term.
-  package func settle() async throws { try await self.settle(self.members) }
-
-  private func settle(_ members: [Int]) async throws {
-    var views: [String] = []
-    do {
-      try await eventually("all members vote and know the same leader, and nobody else is a member") {
-        views = []
-        var leaders: Set<String> = []
-        var (voterCount, memberCount) = (0, 0)
-        for member in members {
-          do {
-            let status = try await self.statusNow(of: member)
-            voterCount += status.members.count { $0.vote == .voter }
-            memberCount += status.members.count
-            let leader = "\(status.leader.process) in term \(status.term)"
-            if !status.leader.process.isEmpty { leaders.insert(leader) }
-            let others = status.members.map { "\($0.process) \($0.vote)" }.joined(separator: ", ")
-            views.append("member \(member): leader \(leader), applied \(status.appliedIndex), \(others)")
-          } catch {
-            views.append("member \(member): \(error)")
-            return false
-          }
-        }
-        let expected = members.count * members.count
-        return leaders.count == 1 && voterCount == expected && memberCount == expected
-      }
-    } catch {
-      print(views.joined(separator: "\n"))
-      throw error
-    }
-  }
-
-  /// The leading member, once there is one. Ignores those in `except`: a replaced leader that is cut off still claims
-  /// to lead.
-  package func leader(except: Set<Int> = [], of directory: String? = nil) async throws -> Int {
-    var leader: Int?
-    try await eventually("a member leads") {
-      for member in directory.map(self.site) ?? self.members where !except.contains(member) {
-        if await self.role(of: member) == .leader {
-          leader = member
-          return true
-        }
-      }
-      return false
-    }
-    return try #require(leader)
-  }
+  // MARK: Leaders
 
   /// Kills all members but the leader, which has all acknowledged changes.
   ///
@@ -686,27 +541,5 @@ package final class DaemonCluster: Sendable {
     }
     for member in lost { await self.kill(member) }
     return (survivor, lost)
-  }
-
-  /// Makes this member the leader.
-  package func transferLeadership(to member: Int) async throws {
-    try await eventually("member \(member) leads") {
-      if await self.role(of: member) == .leader { return true }
-      // The cluster may refuse this for a moment, for example while it elects a leader.
-      _ = try? await self.withClient { try await $0.cluster.transferLeadership(to: Self.path(member)) }
-      return false
-    }
-  }
-
-  /// Expects all members to apply the log to the same index, once no client writes any more.
-  package func expectAllApplied() async throws {
-    try await eventually("all members have applied the same") {
-      var indexes: Set<UInt64> = []
-      for member in self.members {
-        guard let status = try? await self.statusNow(of: member) else { return false }
-        indexes.insert(status.appliedIndex)
-      }
-      return indexes.count == 1
-    }
   }
 }

@@ -1,105 +1,154 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
-import BlocktreeSchema
+import DaemonClusters
 import Foundation
-import GRPCCore
-import NIOPosix
-import SwiftProtobuf
 import Synchronization
 import TestSupport
-import Testing
 import Transport
-import Trust
 
 @testable import Node
 
 /// A domain for one test, whose nodes run in the test's own process. Clients call them over the loopback interface.
 ///
 /// Members have the same numbers and paths as in `DaemonCluster`, but cannot be killed, paused or cut off.
-final class EmbeddedCluster: Sendable {
+final class EmbeddedCluster: LiveCluster {
   /// Always free, because each member has a loopback address of its own.
   private static let port: UInt16 = 7_777
 
   private struct Member {
     let path: String
-    let host = NodeUnderTest.newHost()
-    /// The directory whose cluster it belongs to; nil for a gateway.
-    let home: String?
+    let listen = ListenAddress(host: NodeUnderTest.newHost(), port: EmbeddedCluster.port)
+    /// The directory among whose members it is counted, if any.
+    var home: String?
+    /// The latest run. It stays after a stop, for its log.
     var node: EmbeddedNode?
+    var isRunning = false
   }
 
   private let scratch: Scratch
+  private let hasMetrics: Bool
+  private let settings: [String: String]
   private let state = Mutex<[Member]>([])
 
-  private init() throws { self.scratch = try Scratch() }
+  private init(hasMetrics: Bool, settings: [String: String]) throws {
+    self.scratch = try Scratch()
+    self.hasMetrics = hasMetrics
+    self.settings = settings
+  }
 
   /// Creates a cluster, waits until all members vote, and calls `body`. Then stops all nodes, and removes everything.
   /// Fails if a node has ended with an error, or has logged an internal fault.
-  static func with(_ count: Int, _ body: (EmbeddedCluster) async throws -> Void) async throws {
-    let cluster = try EmbeddedCluster()
+  ///
+  /// - Parameters:
+  ///   - metrics: whether the members report metrics.
+  ///   - settings: further settings of the members, by the names of their environment variables.
+  static func with(
+    _ count: Int = 1, metrics: Bool = false, settings: [String: String] = [:],
+    _ body: (EmbeddedCluster) async throws -> Void
+  ) async throws {
+    // The nodes of all running tests share this process's descriptors.
+    OpenFileLimit.raise()
+    let cluster = try EmbeddedCluster(hasMetrics: metrics, settings: settings)
     do {
-      let first = cluster.reserve(in: "/", isMember: true)
+      let first = cluster.reserve(in: "/")
       _ = try await DomainCreation(listen: cluster.listenAddress(first)).run(at: cluster.directory(first))
-      try await cluster.start(first)
+      try await cluster.start(first, in: "/")
       try await cluster.add(count - 1, to: "/")
       try await body(cluster)
     } catch {
-      for node in cluster.nodes { print("The log of \(node.directory.path) ends with:\n\(node.logText.suffix(4_000))") }
-      await cluster.stop()
+      for node in cluster.state.withLock({ $0.compactMap(\.node) }) {
+        print("The log of \(node.directory.path) ends with:\n\(node.logText.suffix(4_000))")
+      }
+      await cluster.stopAll()
       throw error
     }
-    await cluster.stop()
-  }
-
-  private var nodes: [EmbeddedNode] { self.state.withLock { $0.compactMap(\.node) } }
-
-  private func stop() async {
-    for node in self.nodes { await node.stop() }
+    await cluster.stopAll()
   }
 
   // MARK: Members
 
-  /// The members of the root directory's cluster.
-  var members: [Int] { self.members(of: "/") }
+  var members: [Int] { self.site("/") }
+  var profileDirectory: String { self.directory(0).profile }
 
-  private func members(of directory: String) -> [Int] {
+  func site(_ directory: String) -> [Int] {
     self.state.withLock { all in all.indices.filter { all[$0].home == directory } }
   }
 
   func path(of member: Int) -> String { self.state.withLock { $0[member].path } }
+  func knownAddress(of member: Int) -> String? { "\(self.listenAddress(member))" }
+  func canAnswer(_ member: Int) -> Bool { self.state.withLock { $0[member].isRunning } }
 
   private func directory(_ member: Int) -> NodeDirectory { NodeDirectory("\(self.scratch.path)/node\(member + 1)") }
+  private func listenAddress(_ member: Int) -> ListenAddress { self.state.withLock { $0[member].listen } }
 
-  private func listenAddress(_ member: Int) -> ListenAddress {
-    ListenAddress(host: self.state.withLock { $0[member].host }, port: Self.port)
+  // MARK: Starting and stopping
+
+  /// Starts a stopped node, and waits until it serves.
+  func start(_ member: Int) async throws {
+    let environment = try self.environment(of: member, adding: self.settings, metrics: self.hasMetrics)
+    let node = try await EmbeddedNode(self.directory(member), environment: environment)
+    self.state.withLock { all in
+      all[member].node = node
+      all[member].isRunning = true
+    }
+    try await node.waitUntilReady()
   }
 
-  private func reserve(in directory: String, isMember: Bool) -> Int {
+  /// Starts a stopped node, and counts it among the members in a directory.
+  private func start(_ member: Int, in directory: String) async throws {
+    self.state.withLock { $0[member].home = directory }
+    try await self.start(member)
+  }
+
+  /// Stops a node as SIGTERM does, if it runs.
+  func stop(_ member: Int) async {
+    let node = self.state.withLock { all in
+      defer { all[member].isRunning = false }
+      return all[member].isRunning ? all[member].node : nil
+    }
+    await node?.stop()
+  }
+
+  private func stopAll() async {
+    for member in self.state.withLock({ $0.indices }) { await self.stop(member) }
+  }
+
+  // MARK: Adding and removing
+
+  private func reserve(in directory: String) -> Int {
     self.state.withLock { all in
-      let path = directory == "/" ? "/node\(all.count + 1)" : "\(directory)/nas\(all.count)"
-      all.append(Member(path: path, home: isMember ? directory : nil))
+      all.append(Member(path: directory == "/" ? DaemonCluster.path(all.count) : "\(directory)/nas\(all.count)"))
       return all.count - 1
     }
   }
 
-  /// Creates the keys and the credential of another node, which does not run yet.
+  /// Creates the keys and the credential of another node. It does not run, and is not counted among the members.
   func enroll(in directory: String, services: [String] = ["sector", "filesystem"]) async throws -> Int {
-    let member = self.reserve(in: directory, isMember: services.contains("sector"))
-    let enrollment = Enrollment(self.directory(member))
-    let request = try await enrollment.makeCredentialRequest(listen: self.listenAddress(member), advertise: nil)
-    let package = try await self.withClient {
-      try await $0.issueCredential(.process(services: services), at: self.path(of: member), request: request)
-    }
-    _ = try enrollment.join(package)
+    let member = self.reserve(in: directory)
+    try await self.certify(member, services: services, replaces: false)
     return member
   }
 
-  /// Starts an enrolled node, and waits until it serves.
-  func start(_ member: Int) async throws {
-    let node = try await EmbeddedNode(self.directory(member))
-    self.state.withLock { $0[member].node = node }
-    try await node.waitUntilReady()
+  /// Replaces the credential of a node by one with other services. The node uses it after its next start.
+  func changeServices(of member: Int, to services: [String]) async throws {
+    try await self.certify(member, services: services, replaces: true)
+  }
+
+  private func certify(_ member: Int, services: [String], replaces: Bool) async throws {
+    let enrollment = Enrollment(self.directory(member))
+    let listen = replaces ? nil : self.listenAddress(member)
+    let request = try await enrollment.makeCredentialRequest(listen: listen, advertise: nil)
+    let package = try await self.withClient {
+      try await $0.issueCredential(
+        .process(services: services), at: self.path(of: member), request: request, replaces: replaces)
+    }
+    _ = try enrollment.join(package)
+  }
+
+  /// Adds a member to a directory's cluster, and waits until it serves. It becomes a voter some time later.
+  func add(to directory: String = "/") async throws {
+    try await self.start(self.enroll(in: directory), in: directory)
   }
 
   /// Adds members to a directory's cluster, and waits until they vote.
@@ -107,84 +156,40 @@ final class EmbeddedCluster: Sendable {
   /// - Returns: all members of that cluster.
   @discardableResult
   func add(_ count: Int, to directory: String) async throws -> [Int] {
-    for _ in 0..<count { try await self.start(self.enroll(in: directory)) }
-    let members = self.members(of: directory)
-    try await eventually("all members vote and know the same leader") {
-      var leaders: Set<String> = []
-      for member in members {
-        guard let status = try? await self.statusNow(of: member), status.members.count == members.count,
-          status.members.allSatisfy({ $0.vote == .voter })
-        else { return false }
-        if !status.leader.process.isEmpty { leaders.insert("\(status.leader.process) in term \(status.term)") }
-      }
-      return leaders.count == 1
-    }
-    return members
+    for _ in 0..<count { try await self.add(to: directory) }
+    try await self.settle(directory)
+    return self.site(directory)
   }
 
   /// Adds a node that stores nothing, and waits until it serves.
-  func addGateway(to directory: String) async throws -> Int {
+  func addGateway(to directory: String = "/") async throws -> Int {
     let member = try await self.enroll(in: directory, services: ["filesystem"])
     try await self.start(member)
     return member
   }
 
-  // MARK: Clients
-
-  /// The owner's profile, with the addresses of these members only.
-  func profile(startingFrom members: [Int]) throws -> Profile {
-    try Profile(contentsOf: self.directory(0).profile).starting(from: members.map { "\(self.listenAddress($0))" })
+  /// Adds a user.
+  ///
+  /// - Returns: the user's profile, with the addresses of the members of the root directory's cluster.
+  func addUser(_ path: String) async throws -> Profile {
+    let directory = "\(self.scratch.path)/profile-\(UUID())"
+    let request = try Profile.makeKeysAndRequest(at: directory)
+    let package = try await self.withClient { try await $0.issueCredential(.user, at: path, request: request) }
+    try Profile.join(package, in: directory)
+    return try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
   }
 
-  /// Calls `body` with a client of the owner.
-  func withClient<Result>(_ body: (Client) async throws -> Result) async throws -> Result {
-    let started = self.members.filter { member in self.state.withLock { $0[member].node != nil } }
-    return try await BlocktreeClient.withClient(self.profile(startingFrom: started), body)
+  /// Removes the credential of a member, and waits until the other members go on without it. The node keeps running.
+  func revoke(_ member: Int) async throws {
+    guard let home = self.state.withLock({ $0[member].home }) else { throw TestError("\(member) is not a member") }
+    try await self.withClient { try await $0.removeCredential(self.path(of: member)) }
+    self.state.withLock { $0[member].home = nil }
+    try await self.settle(home)
   }
 
-  /// Calls `body` with the owner's connection to exactly this member. Calls follow no redirects.
-  func withConnection<Result: Sendable>(
-    to member: Int, _ body: (NodeConnection) async throws -> Result
-  ) async throws -> Result {
-    let profile = try self.profile(startingFrom: [member])
-    let identity = profile.caller.map { TransportSecurity.Identity(chain: $0.credential.chain, key: $0.keys.signing) }
-    let security = try TransportSecurity(root: profile.root, identity: identity)
-    let address = try #require(profile.startingPoints.first).address
-    return try await Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
-      .withConnection(to: address, expecting: TreePath(parsing: self.path(of: member)), body)
-  }
-
-  // MARK: Leaders
-
-  /// The status of a member. Fails if it does not answer the first request.
-  func statusNow(of member: Int) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    try await self.withConnection(to: member) { connection in
-      var options = CallOptions.defaults
-      options.timeout = .seconds(5)
-      return try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
-        .getStatus(.init(), options: options)
-    }
-  }
-
-  private func leads(_ member: Int) async -> Bool { (try? await self.statusNow(of: member))?.role == .leader }
-
-  /// The leader of a directory's cluster, once there is one.
-  func leader(of directory: String = "/") async throws -> Int {
-    var leader: Int?
-    try await eventually("a member leads") {
-      for member in self.members(of: directory) where await self.leads(member) { leader = member }
-      return leader != nil
-    }
-    return try #require(leader)
-  }
-
-  /// Makes this member the leader of the root directory's cluster.
-  func transferLeadership(to member: Int) async throws {
-    try await eventually("member \(member) leads") {
-      if await self.leads(member) { return true }
-      // The cluster may refuse this for a moment, for example while it elects a leader.
-      _ = try? await self.withClient { try await $0.cluster.transferLeadership(to: self.path(of: member)) }
-      return false
-    }
+  /// Revokes a member, and then stops it.
+  func remove(_ member: Int) async throws {
+    try await self.revoke(member)
+    await self.stop(member)
   }
 }

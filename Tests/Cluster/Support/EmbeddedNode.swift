@@ -22,10 +22,10 @@ struct EmbeddedNode: Sendable {
   private let task: Task<Void, any Error>
 
   /// Starts the node. The caller must call ``stop()``.
-  init(_ directory: NodeDirectory) async throws {
-    // The same heartbeat as in `DaemonCluster`: tests run many nodes on a small machine.
+  init(_ directory: NodeDirectory, environment: [String: String]) async throws {
+    try await Self.waitUntilUnlocked(directory)
     let configuration = try await NodeConfiguration(
-      flags: ["cluster.heartbeatMilliseconds": .int(100)], environment: [:], file: nil, directory: directory)
+      flags: [:], environment: environment, file: nil, directory: directory)
     let logger = Logger(label: "test") { [log = self.log] _ in
       LineLogHandler(level: .info, format: .text) { line in log.bytes.withLock { $0 += line } }
     }
@@ -35,6 +35,22 @@ struct EmbeddedNode: Sendable {
     self.task = Task { [end = self.end] in
       defer { ready.finish() }
       try await Node(directory, configuration, logger: logger).run(until: end) { _ in ready.yield() }
+    }
+  }
+
+  /// A program that another test starts shares all descriptors until its `exec`. So the lock of the directory's
+  /// creation, or of an earlier run, can outlast its `close`.
+  private static func waitUntilUnlocked(_ directory: NodeDirectory) async throws {
+    try await eventually("\(directory.path) is not locked") {
+      do throws(NodeError) {
+        let lock = try OwnerOnlyFiles.lock(directory: directory.path)
+        flock(lock, LOCK_UN)
+        close(lock)
+        return true
+      } catch {
+        guard case .inUse = error else { throw error }
+        return false
+      }
     }
   }
 

@@ -9,7 +9,7 @@ import Testing
 
 /// Clients that write and read continuously while a test disturbs the cluster, and checks of the results.
 struct Workload: Sendable {
-  let cluster: DaemonCluster
+  let cluster: any LiveCluster
   let recorder = Recorder()
   let seed: UInt64
   /// The directory that the clients use.
@@ -28,7 +28,7 @@ struct Workload: Sendable {
   ///   - failsNever: whether the test expects all operations to succeed, however long they take.
   ///   - doesMore: whether the clients also append to files and rename files.
   init(
-    _ cluster: DaemonCluster, seed: UInt64, in directory: String = "/histories", clientCount: Int = 4,
+    _ cluster: any LiveCluster, seed: UInt64, in directory: String = "/histories", clientCount: Int = 4,
     failsNever: Bool = false, doesMore: Bool = false
   ) {
     self.cluster = cluster
