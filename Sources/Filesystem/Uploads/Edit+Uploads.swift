@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Trust
+
+extension Edit {
+  mutating func setContent(of draft: inout RecordDraft, to change: FileContentIO.ChangedContent) {
+    var content = change.content
+    content.version = draft.version
+    content.modified = Int128(self.time)
+    content.actingFor = Self.actingFor(self.caller, self.filesystem.identity.path)
+    draft.content = content
+    draft.blocks = change.blocks
+  }
+
+  /// Creates an inode without a name, marked as pending.
+  mutating func createNamelessInode(
+    _ file: FileID, in directory: FileID, owner: TreePath, change: FileContentIO.ChangedContent,
+    operation: OperationID?
+  ) throws(FilesystemError) {
+    let acting = Self.actingFor(self.caller, self.filesystem.identity.path)
+    var content = change.content
+    content.actingFor = acting
+    // Only the owner has access until the file gets its name.
+    var attributes = AttributesPart(
+      fileID: file, version: 1, type: .file,
+      rules: AccessRules(owner: owner, group: .root, mode: Mode(truncating: 0o600)),
+      changed: self.time, created: self.time)
+    attributes.actingFor = acting
+    var links = LinksPart(fileID: file, version: 1, count: 0, parents: [])
+    links.pending = PendingMark(directory: directory, operation: operation, since: self.time, isUploading: true)
+    links.actingFor = acting
+    var draft = RecordDraft(new: file, content: content, attributes: attributes, links: links)
+    draft.blocks = change.blocks
+    self.put(draft)
+  }
+
+  /// Gives an uploaded file its name.
+  mutating func nameUpload(
+    _ upload: Filesystem.Upload, change: FileContentIO.ChangedContent
+  ) async throws(FilesystemError) {
+    try await self.requireSameName(upload.parent, upload.parentName)
+    let owner = try upload.request.writingPrincipal()
+    let parentRules = try self.originalRecord(of: upload.parent).attributes.part.rules
+    var rules = AccessRules(owner: owner, group: parentRules.group, mode: upload.mode)
+    var extendedAttributes = ExtendedAttributes()
+    extendedAttributes.unix = try self.newFileUnixAttributes(upload.unix, .file, in: upload.parent)
+    if let present = try await self.entry(upload.name, in: upload.parent) {
+      guard !upload.mustBeNew || InjectedServiceFault.replaceNewFiles.isEnabled else { throw .alreadyExists }
+      let isLink = upload.takesName && present.type == .symbolicLink
+      guard present.type == .file || isLink else { throw present.type == .directory ? .isDirectory : .wrongType }
+      let old = try await self.draft(present.fileID)
+      guard let oldAttributes = old.currentAttributes, let oldContent = old.currentContent else {
+        throw .dataLoss(present.fileID, .record)
+      }
+      let oldRules = oldAttributes.rules
+      // A file that this edit has just changed has a newer version than the caller can have read.
+      try upload.replaced?.requireUnchanged(
+        present.fileID, at: old.old?.version ?? .absent, lastChange: oldContent.plainVersion)
+      // Another file may have taken the name since the path was resolved.
+      let countingRules = upload.isReached ? oldRules : oldRules.belowClosedDirectory
+      if isLink || !countingRules.permits(.write, caller: self.caller) {
+        guard isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }
+        // Replacing the name needs the same permissions as a rename.
+        try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
+        try await self.checkSticky(present.fileID, in: upload.parent)
+      }
+      // The new file keeps the permissions and extended attributes of the replaced one.
+      if !isLink {
+        rules = oldRules
+        extendedAttributes = self.preservedExtendedAttributes(of: oldContent, oldAttributes, present)
+      }
+      if let keptSeconds = upload.keptSeconds, oldContent.size > 0, present.fileID != upload.copiedFile,
+        self.keepsVersion(old, named: upload.name, in: upload.parent)
+      {
+        // The file must be copied, because it has other names. This error makes the caller resolve the path again, and
+        // then copy the file.
+        if !isLink, let links = old.currentLinks, Filesystem.mustCopyToTrash(oldContent, links) {
+          throw .keyOutdated(present.fileID)
+        }
+        try await self.renameIntoTrash(present, in: upload.parent, for: keptSeconds)
+      } else {
+        try await self.removeEntry(upload.name, in: upload.parent)
+        try await self.removeInodeLink(present.fileID, from: upload.parent.fileID)
+      }
+    } else {
+      guard upload.replaced == nil else { throw .fileChanged }
+      try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
+    }
+    try await self.insertUploadedFile(
+      upload, as: upload.name, change: change, rules, extendedAttributes)
+  }
+
+  /// Adds the entry and the record of an uploaded file. The name must be free.
+  mutating func insertUploadedFile(
+    _ upload: Filesystem.Upload, as name: PathComponent, change: FileContentIO.ChangedContent, _ rules: AccessRules,
+    _ extendedAttributes: ExtendedAttributes
+  ) async throws(FilesystemError) {
+    let acting = Self.actingFor(self.caller, self.filesystem.identity.path)
+    var draft: RecordDraft
+    if let stored = upload.stored {
+      draft = RecordDraft(stored)
+    } else {
+      draft = RecordDraft(
+        new: upload.fileID, content: change.content,
+        attributes: AttributesPart(
+          fileID: upload.fileID, version: 1, type: .file, rules: rules, changed: self.time, created: self.time),
+        links: LinksPart(fileID: upload.fileID, version: 1, count: 1, parents: [upload.parent.fileID]))
+    }
+    let version = draft.version
+    self.setContent(of: &draft, to: change)
+    if var attributes = draft.currentAttributes {
+      attributes.version = version
+      attributes.rules = rules
+      attributes.changed = self.time
+      attributes.actingFor = acting
+      attributes.extendedAttributes = try extendedAttributes.sealed(
+        with: SectorCipher(key: upload.key, contentID: change.content.stableContentID))
+      if let modified = upload.modificationTime {
+        attributes.explicitModificationTime = modified
+        attributes.explicitTimeContentVersion = version
+      }
+      draft.attributes = attributes
+    }
+    var links = LinksPart(fileID: upload.fileID, version: version, count: 1, parents: [upload.parent.fileID])
+    links.actingFor = acting
+    draft.links = links
+    self.put(draft)
+    var entry = DirectoryEntry(name: name, fileID: upload.fileID, type: .file, key: upload.key)
+    entry.safeInDirectoryEpoch = try self.originalRecord(of: upload.parent).content.part.keyEpoch
+    try await self.insertUnchecked(entry, in: upload.parent)
+  }
+}

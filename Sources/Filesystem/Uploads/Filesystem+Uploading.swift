@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import SectorStore
+internal import Sectors
+package import Trust
+
+extension Filesystem {
+  /// Begins to write a whole file.
+  ///
+  /// - Parameters:
+  ///   - unix: owner, group and mode that only Unix machines use. Ignored when a file is replaced.
+  ///   - mustBeNew: whether an existing file is an error.
+  ///   - takesName: whether to replace the name itself, as a rename does. This replaces a symbolic link instead of
+  ///     following it, and replaces the caller's own file even if its mode forbids writing.
+  ///   - replaced: the file that must be there; nil to accept any file or none.
+  package func beginUpload(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, mustBeNew: Bool,
+    takesName: Bool = false,
+    replaced: ExpectedFile? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> Upload {
+    _ = try request.writingPrincipal()
+    return try await self.retryingPathLookup { () throws(FilesystemError) -> Upload? in
+      let (parent, name, place) = try await self.resolveParentAndName(path, for: request.caller, follow: !takesName)
+      guard
+        try await self.requireUploadPermission(
+          to: place, parent, mustBeNew: mustBeNew, takesName: takesName, replaced: replaced, request),
+        let volume = try await self.volumeForChildrenIfPresent(of: parent)
+      else { return nil }
+      let fileID = try await self.numbers.next(in: volume)
+      let content = ContentPart(
+        fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Self.randomContentID(),
+        modified: self.now())
+      return Upload(
+        filesystem: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
+        hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
+        isReached: place.mayPassAllParents, mustBeNew: mustBeNew,
+        takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
+        keptSeconds: mustBeNew ? nil : try await self.trashRetentionSeconds(replacing: place, request),
+        change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
+    }
+  }
+
+  /// Begins to copy a file to the trash of its directory; nil when the directory was removed.
+  ///
+  /// This process writes the copy with its own permissions, because the caller may not be permitted to add files there.
+  func beginTrashCopy(
+    of name: PathComponent, at path: TreePath, in parent: InodeState
+  ) async throws(FilesystemError) -> Upload? {
+    guard let volume = try await self.volumeForChildrenIfPresent(of: parent) else { return nil }
+    let fileID = try await self.numbers.next(in: volume)
+    let content = ContentPart(
+      fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Self.randomContentID(),
+      modified: self.now())
+    return Upload(
+      filesystem: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
+      isReached: true, mustBeNew: true, takesName: true, replaced: nil, mode: Mode(truncating: 0o600), unix: nil,
+      request: OperationContext(caller: .principal(self.identity.path)),
+      change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
+  }
+
+  /// Checks permissions early, so that a client does not send a long file in vain. They are checked again when the file
+  /// gets its name.
+  ///
+  /// - Returns: false when the found file was removed meanwhile.
+  func requireUploadPermission(
+    to place: ResolvedPath, _ parent: InodeState, mustBeNew: Bool, takesName: Bool, replaced: ExpectedFile?,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> Bool {
+    guard let found = place.found else {
+      guard try await self.requireNameChangePermission(in: parent, request.caller) else { return false }
+      if replaced != nil, try await !self.wasAlreadyPerformed(request, in: parent) { throw .fileChanged }
+      return true
+    }
+    guard found.state.type != .directory else { throw .isDirectory }
+    guard !mustBeNew else {
+      if try await self.wasAlreadyPerformed(request, in: parent) { return true }
+      throw .alreadyExists
+    }
+    if takesName, found.state.type == .symbolicLink {
+      guard place.mayPassAllParents else { throw .permissionDenied }
+      return try await self.requireNameChangePermission(in: parent, request.caller)
+    }
+    guard found.state.type == .file else { throw .wrongType }
+    guard let known = try await self.newestVersion(found.state) else {
+      if let entry = found.entry { try await self.requireEntryRemoved(entry, from: parent) }
+      return false
+    }
+    let rules = known.record.attributes.part.rules
+    if takesName, place.mayPassAllParents, rules.owner == request.caller.path,
+      !self.permits(.write, known.record, request.caller)
+    {
+      return try await self.requireNameChangePermission(in: parent, request.caller)
+    }
+    do throws(FilesystemError) {
+      try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
+    } catch {
+      // An earlier attempt of the request may have created this file, with a mode that forbids writing.
+      let isChecked = !InjectedServiceFault.refuseRepeatedReadOnlyUploads.isEnabled
+      if isChecked, try await self.wasAlreadyPerformed(request, in: parent) { return true }
+      throw error
+    }
+    if let replaced, try await !self.wasAlreadyPerformed(request, in: parent) {
+      try replaced.requireUnchanged(
+        found.state.fileID, at: known.record.version, lastChange: known.record.content.part.plainVersion)
+    }
+    return true
+  }
+
+  /// Whether the request was performed before. The file at the path may then be the one that it created.
+  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
+    -> Bool
+  {
+    guard let identified = request.identifiedOperation else { return false }
+    return try await self.operationResult(
+      of: identified.id, by: identified.principal, in: directory.fileID.generation) != nil
+  }
+
+  /// Requires that a caller may add and remove names in a directory; false when the directory was removed.
+  private func requireNameChangePermission(
+    in directory: InodeState, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Bool {
+    guard let known = try await self.newestDirectory(directory) else { return false }
+    guard self.permits([.write, .execute], known.record, caller) else { throw .permissionDenied }
+    return true
+  }
+
+  /// Creates an empty file. Throws if the name exists.
+  package func makeFile(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) {
+    _ = try await self.makeFileAfterPreparing(path, mode: mode, unix: unix, takesName: false, request) { _ in }
+  }
+
+  /// Creates an empty file. Throws if the name exists.
+  ///
+  /// - Parameters:
+  ///   - takesName: whether a symbolic link of that name is an error, instead of being followed.
+  ///   - prepare: called before the file gets its name.
+  func makeFileAfterPreparing(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, takesName: Bool,
+    _ request: OperationContext,
+    _ prepare: (FileID) async throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) -> (info: FileInfo, state: InodeState) {
+    var upload = try await self.beginUpload(
+      path, mode: mode, unix: unix, mustBeNew: true, takesName: takesName, request)
+    do throws(FilesystemError) {
+      try await prepare(upload.fileID)
+      let info = try await upload.finish(modified: nil)
+      return (info, self.inodes.state(upload.fileID, type: .file, key: upload.key))
+    } catch {
+      await upload.abandon()
+      throw error
+    }
+  }
+}

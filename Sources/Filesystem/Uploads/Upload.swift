@@ -1,0 +1,377 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Trust
+
+extension Filesystem {
+  /// A new file that gets its name when all of its content is stored. The caller must end it with `finish` or
+  /// `abandon`.
+  ///
+  /// Up to `bufferByteCount` stay in memory, and a file of at most that size takes one commit. A longer file goes to an
+  /// inode without a name, marked as pending, with one commit for each piece; the next piece is sealed at the same
+  /// time. Only the owner can reach that inode, and only by its id.
+  package struct Upload: Sendable {
+    let filesystem: Filesystem
+    let fileID: FileID
+    var key: FileKey
+    /// Estimated number of sectors sealed with the present key.
+    var keySectorCount: UInt64 = 0
+    let path: FileReference
+    var parent: InodeState
+    var name: PathComponent
+    /// False if a symbolic link has led to another name. A lease holder does not expect that name, and needs a recall.
+    var hasRequestedName = true
+    /// The directory's own name at the last path lookup.
+    var parentName: FoundDirectoryName?
+    /// Whether the caller may pass all directories on the way.
+    var isReached: Bool
+    let mustBeNew: Bool
+    let takesName: Bool
+    let replaced: ExpectedFile?
+    let mode: Mode
+    let unix: UnixAttributes?
+    var request: OperationContext
+    /// How long a replaced file stays in the trash, in seconds; nil to delete it.
+    var keptSeconds: UInt32?
+    /// The replaced file, if a copy of it is in the trash already.
+    var copiedFile: FileID?
+    /// Whether to delete the replaced file, because keeping it has failed.
+    var lacksSpaceForVersion = false
+    /// The stored content or, with `isSealed`, the stored content and one more piece.
+    var change: FileContentIO.ChangedContent
+    /// Whether `change` contains a sealed piece that must be committed.
+    var isSealed = false
+    var stored: InodeRecord?
+    var buffer: [UInt8] = []
+    let startTime: Int64
+    /// The modification time that the file gets when it gets its name; nil for the time of that commit.
+    ///
+    /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
+    /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
+    var modificationTime: Int128?
+    /// How long the first path lookup stays usable, in nanoseconds.
+    private static let pathLookupLifetime: Int64 = 500_000_000
+    /// When the last piece was sealed, in nanoseconds since 1970 UTC.
+    var lastSealTime: Int64 = 0
+
+    /// Size of a piece, in bytes.
+    package static let bufferByteCount = 2 << 20
+    /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
+    /// without a stored piece, and a piece is stored when the next one is sealed.
+    package static let incompletePieceAgeMax: Int64 = 15_000_000_000
+    /// Nanoseconds after which an upload continues in a new session if its own one was dropped. A client can repeat
+    /// shorter uploads, and then knows that its other uploads need a new session, too.
+    package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
+
+    /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
+    /// the last are durable.
+    package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {
+      if self.buffer.isEmpty {
+        self.buffer = data
+      } else {
+        self.buffer.append(contentsOf: data)
+      }
+      // Keep the last piece in memory, so that it can be committed together with the name.
+      while self.buffer.count > Self.bufferByteCount {
+        try await self.sealAndCommitPrevious(self.buffer.prefix(Self.bufferByteCount))
+        self.buffer.removeFirst(Self.bufferByteCount)
+      }
+      // Seal whole sectors only. The last sector may still grow.
+      let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
+      if self.isSealed, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
+        try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
+        self.buffer.removeFirst(whole)
+      }
+    }
+
+    /// Appends zeros. Whole sectors of zeros become holes, which are not stored.
+    package mutating func append(zeros count: UInt64) async throws(FilesystemError) {
+      let start = self.change.content.size + UInt64(self.buffer.count)
+      guard start <= TreeShape.fileByteCountMax, count <= TreeShape.fileByteCountMax - start else { throw .outOfRange }
+      let size = UInt64(self.change.content.sectorSize)
+      let head = min(count, (size - start % size) % size)
+      let holes = (count - head) / size * size
+      try await self.append([UInt8](repeating: 0, count: Int(head)))
+      if holes > 0 {
+        try await self.sealBuffer()
+        do { try self.change.tree.resize(to: self.change.tree.sectorCount + holes / size) } catch {
+          throw FilesystemError(error, file: self.fileID, sectorSize: Int(size))
+        }
+        self.change.content.size += holes
+        self.change.finishTree()
+      }
+      try await self.append([UInt8](repeating: 0, count: Int(count - head - holes)))
+    }
+
+    /// Seals the buffer, which must end at a sector boundary. Adds it to the sealed piece if that has room.
+    private mutating func sealBuffer() async throws(FilesystemError) {
+      if self.buffer.isEmpty { return }
+      let buffer = self.buffer
+      self.buffer = []
+      let sectors = self.sectorCount(of: buffer.count)
+      guard self.hasCommitRoom(for: buffer.count), !self.exceedsKeyLimit(by: sectors) else {
+        return try await self.sealAndCommitPrevious(buffer[...])
+      }
+      self.keySectorCount += sectors
+      try await self.filesystem.content.write(
+        buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: self.stored?.version)
+      self.change.finishTree()
+      if !self.isSealed { self.lastSealTime = self.filesystem.now() }
+      self.isSealed = true
+    }
+
+    /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
+    /// a tree node of its own.
+    private func hasCommitRoom(for byteCount: Int) -> Bool {
+      let blocks = self.change.blocks
+      let taken = blocks.runs.reduce(blocks.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
+      return taken + 2 * byteCount <= Self.bufferByteCount
+    }
+
+    /// Appends data and returns the advanced upload, so that one piece can be stored while the next one is received.
+    ///
+    /// - Parameter zeros: number of zeros to append after the data.
+    package consuming func appending(
+      _ data: [UInt8], zeros: UInt64 = 0
+    ) async throws(FilesystemError) -> Upload {
+      var upload = self
+      try await upload.append(data)
+      if zeros > 0 { try await upload.append(zeros: zeros) }
+      return upload
+    }
+
+    /// Seals a piece while the previous one is being committed.
+    private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
+      let present = self
+      async let storing = present.commitPiece()
+      var next = FileContentIO.ChangedContent(content: self.change.content, tree: self.change.tree)
+      // Appending does not need the tree nodes that are being committed.
+      next.tree.forgetUnchangedNodes()
+      var failure: FilesystemError?
+      do throws(FilesystemError) {
+        try self.ensureKeyCapacity(of: piece.count, in: &next.content)
+        try await self.filesystem.content.write(
+          piece, at: next.content.size, to: &next, key: self.key, version: self.stored?.version)
+        next.finishTree()
+      } catch {
+        failure = error
+      }
+      // Wait for the previous piece first: `abandon()` needs to know what was stored.
+      self.stored = try await storing.get()
+      if let failure { throw failure }
+      self.change = next
+      self.isSealed = true
+      self.lastSealTime = self.filesystem.now()
+    }
+
+    /// Switches to a new key if the present one would seal too many sectors.
+    private mutating func ensureKeyCapacity(
+      of byteCount: Int, in content: inout ContentPart
+    ) throws(FilesystemError) {
+      let count = self.sectorCount(of: byteCount)
+      if self.exceedsKeyLimit(by: count) {
+        let next = FileKey.random(epoch: self.key.epoch + 1)
+        do { try content.beginEpoch(from: self.key, to: next) } catch { throw .limitReached("key epochs") }
+        self.key = next
+        self.keySectorCount = 0
+      }
+      self.keySectorCount += count
+    }
+
+    /// Whether the present key would seal too many sectors.
+    private func exceedsKeyLimit(by count: UInt64) -> Bool {
+      self.keySectorCount > 0 && self.keySectorCount + count > self.filesystem.keyUsageLimit.uploadSectorsMax
+    }
+
+    private func sectorCount(of byteCount: Int) -> UInt64 {
+      TreeShape.sectorCount(byteCount: UInt64(byteCount), sectorSize: self.change.content.sectorSize)
+    }
+
+    /// Commits the sealed piece, if there is one.
+    private mutating func storePiece() async throws(FilesystemError) {
+      self.stored = try await self.commitPiece().get()
+      self.change.blocks = Commit.Blocks()
+      self.isSealed = false
+    }
+
+    /// Commits the sealed piece, and returns the inode's record.
+    private func commitPiece() async -> Result<InodeRecord?, FilesystemError> {
+      guard self.isSealed else { return .success(self.stored) }
+      do throws(FilesystemError) {
+        return .success(
+          try await self.filesystem.retryingWhileUnreachable { () async throws(FilesystemError) in
+            try await self.attemptPieceCommit()
+          })
+      } catch {
+        return .failure(error)
+      }
+    }
+
+    private func attemptPieceCommit() async throws(FilesystemError) -> InodeRecord {
+      var edit = Edit(self.filesystem, caller: self.request.caller)
+      if let stored = self.stored {
+        var draft = Edit.RecordDraft(stored)
+        edit.setContent(of: &draft, to: self.change)
+        edit.put(draft)
+      } else {
+        try edit.createNamelessInode(
+          self.fileID, in: self.parent.fileID,
+          owner: try self.request.writingPrincipal(), change: self.change, operation: self.request.operation)
+      }
+      guard let record = try await self.filesystem.commit(&edit)?[self.fileID] else { throw .contended }
+      return record
+    }
+
+    /// Stores all pieces but the last, and returns the complete content.
+    private mutating func completeContent() async throws(FilesystemError) -> FileContentIO.ChangedContent {
+      // A small file takes one commit, even if it has holes.
+      if self.stored != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
+      var change = self.change
+      if !self.buffer.isEmpty {
+        try await self.filesystem.content.write(
+          self.buffer[...], at: change.content.size, to: &change, key: self.key, version: self.stored?.version)
+      }
+      change.finishTree()
+      self.buffer = []
+      return change
+    }
+
+    /// Gives the content its name, and replaces a former file, in one commit. The file is durable when this returns.
+    ///
+    /// - Parameter modified: a modification time to set; nil for the present time.
+    package mutating func finish(modified: Int128?) async throws(FilesystemError) -> FileInfo {
+      self.modificationTime = modified
+      let change = try await self.completeContent()
+      let filesystem = self.filesystem
+      let caller = self.request.caller
+      // A long upload must resolve the path again: a directory on the way may have a new key.
+      var isLookedUp = self.stored == nil && filesystem.now() - self.startTime <= Self.pathLookupLifetime
+      return try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+        do throws(FilesystemError) {
+          if !isLookedUp {
+            let (parent, name, place) = try await filesystem.resolveParentAndName(
+              self.path, for: caller, follow: !self.takesName)
+            guard
+              try await filesystem.requireUploadPermission(
+                to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
+                self.request)
+            else { return nil }
+            (self.parent, self.name, self.isReached) = (parent, name, place.mayPassAllParents)
+            (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
+            self.keptSeconds =
+              self.lacksSpaceForVersion
+              ? nil : try await filesystem.trashRetentionSeconds(replacing: place, self.request)
+            if let keptSeconds, place.found?.state.fileID != self.copiedFile,
+              try await filesystem.copyToTrashIfLinked(place, for: keptSeconds)
+            {
+              self.copiedFile = place.found?.state.fileID
+            }
+          }
+          isLookedUp = false
+          return try await self.commitWithName(change)
+        } catch {
+          if self.keptSeconds != nil, self.request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion {
+            // At a limit, users must still be able to save files.
+            self.lacksSpaceForVersion = true
+            return nil
+          }
+          guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
+          return nil
+        }
+      }
+    }
+
+    /// Adds the content to the trash, as a copy of a file.
+    ///
+    /// - Parameter entry: the present name of the original.
+    mutating func finish(
+      as name: TrashName, copying original: InodeRecord, _ entry: DirectoryEntry
+    ) async throws(FilesystemError) {
+      guard let component = name.encodedName else { throw .limitReached("name in the trash") }
+      let change = try await self.completeContent()
+      let upload = self
+      let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.estimatedByteCount(of: change)) {
+        edit throws(FilesystemError) in
+        edit.caller = upload.request.caller
+        guard try await edit.entry(component, in: upload.parent) == nil else { throw .contended }
+        let extendedAttributes = edit.preservedExtendedAttributes(
+          of: original.content.part, original.attributes.part, entry)
+        try await edit.insertUploadedFile(
+          upload, as: component, change: change, original.attributes.part.rules, extendedAttributes)
+        return upload.fileID
+      }
+      guard try await self.filesystem.commitDirectoryChange(self.parent, request) != nil else { throw .contended }
+    }
+
+    /// Estimated size of the commit that gives the content its name.
+    private func estimatedByteCount(of change: FileContentIO.ChangedContent) -> Int {
+      change.blocks.runs.reduce(2 * self.filesystem.sectors.sectorSize) { $0 + $1.ciphertext.count }
+    }
+
+    /// Gives the operation an id from a new session, if its session was dropped during a long upload. That happens when
+    /// programs of the same principal open a thousand sessions meanwhile.
+    ///
+    /// - Returns: false if the client must handle the loss: an earlier attempt may have been applied, or the upload was
+    ///   short.
+    private mutating func replaceLostSession() async throws(FilesystemError) -> Bool {
+      guard self.request.isFirstAttempt, let principal = self.request.identifiedOperation?.principal,
+        self.filesystem.now() - self.startTime >= Self.uploadAgeMinForNewSession
+      else { return false }
+      self.request.operation = OperationID(
+        session: try await self.filesystem.openSession(owner: principal), sequence: 1)
+      return true
+    }
+
+    /// Gives the content its name; nil when the directory was removed.
+    private func commitWithName(
+      _ change: FileContentIO.ChangedContent
+    ) async throws(FilesystemError) -> FileInfo? {
+      let request = DirectoryChangeRequest(
+        operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
+        leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true
+      ) {
+        edit throws(FilesystemError) in
+        edit.caller = self.request.caller
+        try await edit.nameUpload(self, change: change)
+        return self.fileID
+      }
+      return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in
+        if let record = try await self.filesystem.commitDirectoryChange(self.parent, request) {
+          return self.filesystem.info(of: record, key: self.key)
+        }
+        guard let info = try await self.resultOfEarlierAttempt(change.content) else { throw .notFound }
+        return info
+      }
+    }
+
+    /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
+    private func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
+      guard let identified = self.request.identifiedOperation,
+        let file = try await self.filesystem.operationResult(
+          of: identified.id, by: identified.principal, in: self.parent.fileID.generation) ?? nil
+      else { return nil }
+      let rules = AccessRules(owner: try self.request.writingPrincipal(), group: .root, mode: self.mode)
+      return FileInfo(nameless: file, content: content, rules: rules)
+    }
+
+    /// Removes the stored pieces, including those stored by an advanced copy of this value.
+    package func abandon() async {
+      self.filesystem.pendingCrossClusterInodes.removeInodeAwaitingName(self.fileID)
+      guard let stored = try? await self.filesystem.newestRecord(self.fileID), stored.links.part.count == 0 else {
+        return
+      }
+      // The cluster that stores the directory may have added the name although its answer was lost.
+      if let mark = stored.links.part.pending, mark.directory.generation != self.fileID.generation {
+        return await self.filesystem.reconcileMarkWithRetries(self.fileID, in: self.parent, mayDeleteNameless: true)
+      }
+      var edit = Edit(self.filesystem, caller: self.request.caller)
+      var draft = Edit.RecordDraft(stored)
+      draft.isRemoved = true
+      edit.put(draft)
+      // If this fails, cleanup removes the pending inode later.
+      _ = try? await self.filesystem.commit(&edit)
+    }
+  }
+}
