@@ -49,10 +49,7 @@ package final class NodeChildProcess: Sendable {
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
     posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, log, O_WRONLY | O_CREAT | O_APPEND, 0o600)
-    // Close all other files: a child that inherits a listening socket would keep its address in use.
-    for name in (try? OwnerOnlyFiles.list("/proc/self/fd")) ?? [] {
-      if let file = Int32(name), file > STDERR_FILENO { posix_spawn_file_actions_addclose(&actions, file) }
-    }
+    ChildDescriptors.closeAll(in: &actions)
     var argv = ([executable] + arguments).map { strdup($0) }
     var envp = environment.map { strdup($0) }
     defer { for text in argv + envp { free(text) } }

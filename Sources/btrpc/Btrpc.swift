@@ -3,6 +3,7 @@
 package import ArgumentParser
 internal import BlocktreeClient
 private import Glibc
+internal import Signals
 
 /// The command line of a Blocktree domain.
 @main
@@ -83,6 +84,8 @@ package struct Btrpc: AsyncParsableCommand {
     // Ignore these signals: the failed write reports a closed pipe or an exceeded file size limit.
     signal(SIGPIPE, SIG_IGN)
     signal(SIGXFSZ, SIG_IGN)
+    // Commands that this program runs get these descriptors, and no others.
+    _ = ChildDescriptors.inherited
     if FstabMount.isInvokedByMount { Glibc.exit(await FstabMount.run(self.arguments)) }
     do {
       var command = try await self.asyncParseAsRoot(self.arguments)

@@ -75,6 +75,18 @@ struct LockCommandTests {
     }
   }
 
+  @Test("the command gets the descriptors that the user has passed, but none of the connections of btrpc")
+  func descriptors() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let script = "\"$0\" lock \(Self.path) -- sh -c 'ls -l /proc/$$/fd/' 7</dev/zero"
+      let listing = try await Program.succeed(
+        "bash", ["-c", script, Program.path(of: "btrpc")], environment: ["BLOCKTREE_PROFILE": cluster.profileDirectory]
+      ).output
+      #expect(listing.contains(" 7 -> /dev/zero"), "\(listing)")
+      #expect(!listing.contains("socket:") && !listing.contains("anon_inode:"), "\(listing)")
+    }
+  }
+
   /// How a command leaves a program behind, which writes `over` some time later.
   enum Remainder: String, CaseIterable {
     case child = "sh -c \"$LATER\""

@@ -97,7 +97,7 @@ package final class Program: Sendable {
       // Programs that other code starts must not inherit it.
       _ = fcntl(input.fileHandleForWriting.fileDescriptor, F_SETFD, FD_CLOEXEC)
       posix_spawn_file_actions_adddup2(&actions, input.fileHandleForReading.fileDescriptor, STDIN_FILENO)
-      try Self.addClosingOfOtherDescriptors(to: &actions)
+      ChildDescriptors.closeAll(in: &actions)
       var id: pid_t = 0
       // Restore signals that are ignored because `nohup` or a shell's background job started these tests.
       let group: pid_t? = hasOwnGroup ? 0 : nil
@@ -106,20 +106,6 @@ package final class Program: Sendable {
       }
       guard code == 0 else { throw TestError("\(executable) does not start: \(String(cString: strerror(code)))") }
       return (id, input.fileHandleForWriting)
-    }
-  }
-
-  /// Closes all but the standard descriptors: a child that inherits a listening socket keeps its address in use.
-  private static func addClosingOfOtherDescriptors(to actions: inout posix_spawn_file_actions_t) throws {
-    typealias CloseFrom = @convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, CInt) -> CInt
-    // Unlike a list, this also closes sockets that other threads open in the meantime. It needs glibc 2.34.
-    if let function = dlsym(nil, "posix_spawn_file_actions_addclosefrom_np"),
-      unsafeBitCast(function, to: CloseFrom.self)(&actions, STDERR_FILENO + 1) == 0
-    {
-      return
-    }
-    for name in try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd") {
-      if let file = Int32(name), file > STDERR_FILENO { posix_spawn_file_actions_addclose(&actions, file) }
     }
   }
 

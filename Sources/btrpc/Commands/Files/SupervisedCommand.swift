@@ -79,6 +79,7 @@ final class SupervisedCommand: Sendable {
     defer { posix_spawn_file_actions_destroy(&actions) }
     // Duplicating the descriptor onto itself clears its close-on-exec flag, so the command inherits it.
     posix_spawn_file_actions_adddup2(&actions, self.markerDescriptor, self.markerDescriptor)
+    ChildDescriptors.closeAll(except: ChildDescriptors.inherited.union([self.markerDescriptor]), in: &actions)
     var id: pid_t = 0
     let code = ChildSignalSettings.withSpawnAttributes(restoring: [SIGXFSZ, SIGTTOU], joining: self.group) {
       attributes in

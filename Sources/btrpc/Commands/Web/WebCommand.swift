@@ -128,6 +128,7 @@ private enum Browser {
     for file in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] {
       posix_spawn_file_actions_addopen(&actions, file, "/dev/null", O_RDWR, 0)
     }
+    ChildDescriptors.closeAll(in: &actions)
     let arguments: [String] = ["xdg-open", address]
     let words = arguments.map { strdup($0) }
     defer { for word in words { free(word) } }
