@@ -73,13 +73,17 @@ extension Replica {
   ///
   /// A leader with a larger disk has accepted these entries. They block all later ones: changes that would free space,
   /// and the first entry of a leader that was elected again, without which it serves no reads (6.4). The members that
-  /// refuse these entries can elect a leader without them, which replaces them.
+  /// refuse these entries can elect a leader without them, which replaces them. A member that has no room for the
+  /// snapshot that it needs takes no entries either, but it votes.
   var successorIfBlockedByFullDisks: MemberID? {
     guard self.injectedFault != .blockedLeaderStays else { return nil }
     let isBlocking = { (peer: ReplicationProgress) in
       peer.hasRefusedNextEntry(for: self.timing.electionTimeoutMax)
     }
-    guard self.quorumMembership.hasQuorum({ self.peer($0).map(isBlocking) ?? false }) else { return nil }
+    let lacksEntries = { (peer: ReplicationProgress) in
+      isBlocking(peer) || peer.isRefusingSnapshots && self.wasHeardRecently(peer)
+    }
+    guard self.quorumMembership.hasQuorum({ self.peer($0).map(lacksEntries) ?? false }) else { return nil }
     return self.bestSuccessor(where: isBlocking)
   }
 

@@ -36,6 +36,8 @@ package struct ReplicationProgress: Hashable, Sendable {
   package var hasWritableDisk = true
   /// When the member first and last refused the entry after `match`, because its disk is full.
   private var diskFullRefusalPeriod: ClosedRange<Instant>?
+  /// The number of snapshots that have failed since the member last made progress.
+  private var failedSnapshotCount = 0
   /// How much longer than usual the member can wait for a heartbeat.
   package var heartbeatDelayAcceptedByMember: UInt64 = 0
 
@@ -102,7 +104,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   package mutating func logMatched(_ index: LogIndex, at now: Instant) -> Bool {
     let isNews = index > self.match
     self.match = max(self.match, index)
-    if isNews { self.diskFullRefusalPeriod = nil }
+    if isNews { (self.diskFullRefusalPeriod, self.failedSnapshotCount) = (nil, 0) }
     self.appendWaitStart = now
     if self.state == .probe {
       self.become(.replicate, next: self.match.next, at: now)
@@ -155,6 +157,9 @@ package struct ReplicationProgress: Hashable, Sendable {
     return diskFullRefusalPeriod.upperBound >= diskFullRefusalPeriod.lowerBound.advanced(by: nanoseconds)
   }
 
+  /// Whether the member needs a snapshot, and has failed to take one more than once, as it does without disk space.
+  package var isRefusingSnapshots: Bool { self.failedSnapshotCount > 1 }
+
   /// Treats all appends in transit as lost.
   package mutating func appendsLost(at now: Instant) {
     switch self.state {
@@ -183,6 +188,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   package mutating func endSnapshot(through index: LogIndex?, at now: Instant) {
     guard self.state == .snapshot else { return }
     self.become(.probe, next: max(self.match, index ?? self.match).next, at: now)
+    self.failedSnapshotCount = index == nil ? self.failedSnapshotCount + 1 : 0
     // After a failure, wait as long as for a lost probe before trying again.
     if index == nil { self.isProbeInFlight = true }
   }

@@ -38,6 +38,27 @@ struct RaftSnapshotTests {
     #expect(effects.contains(.sendSnapshot(to: 3, atLeast: 3)))
   }
 
+  @Test(
+    "A leader hands over if one follower has no room for its next entry, and the other one none for a snapshot",
+    arguments: [true, false])
+  func blockedByFullDisks(failsSnapshots: Bool) throws {
+    var subject = try Subject(log: commands(1, 2, 3))
+    subject.lead()
+    subject.step(.compacted(through: 3))
+    subject.hear(3, 5, .appendReply(.mismatched(after: 3, hint: .zero)))
+    subject.step(.propose(1, byteCount: 1))
+    var sent: [Sent] = []
+    for _ in 0..<100 where subject.replica.role == .leader {
+      subject.hear(2, 5, .appendReply(.unwritable))
+      for member: MemberID in [2, 3] { subject.hear(member, 5, .heartbeatReply(round: 1, isWritable: true)) }
+      if failsSnapshots { subject.step(.snapshotFailed(to: 3)) }
+      sent += subject.wake().sent
+    }
+    // A snapshot that is still on its way will end the wait.
+    #expect(subject.replica.role == (failsSnapshots ? .follower : .leader))
+    #expect(sent.contains(Sent(2, .timeoutNow)) == failsSnapshots)
+  }
+
   @Test("A follower whose log matches again needs no snapshot, however it caught up")
   func overtaken() throws {
     var subject = try Subject(log: commands(1, 2, 3))
