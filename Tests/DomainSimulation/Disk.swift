@@ -19,6 +19,9 @@ struct Disk: Sendable {
     }
   }
 
+  /// Slows down reads alone. Any change of the disk ends the waits that have begun.
+  func setReadDelay(_ delay: Duration) { self.change { $0.read_delay = Int64(delay / .nanoseconds(1)) } }
+
   /// Sets the free space in bytes; nil for the usual space.
   func setFreeSpace(_ bytes: Int?) { self.change { $0.free_bytes = bytes.map(Int64.init) ?? Self.normalFreeSpace } }
 

@@ -50,13 +50,13 @@ extension FailoverWork {
       guard try await self.transferLeadership(to: other), try await self.makeDirectoryOnce(directory),
         try await self.beginWorking(at: leader)
       else { return }
-      // Only disk accesses that begin in this short period are slow.
-      disk.setDelays(.milliseconds(300), sync: Disk.normalSyncDelay)
+      disk.setReadDelay(.milliseconds(300))
+      defer { disk.setReadDelay(.zero) }
       async let isCreated = self.makeDirectoryOnce(self.newPath(in: directory))
       await WorldTime.pass(.milliseconds(3))
-      disk.setDelays(.zero, sync: Disk.normalSyncDelay)
       _ = try await self.transferLeadership(to: other)
       if self.random.chance(80) { _ = try await self.transferLeadership(to: leader) }
+      disk.setReadDelay(.zero)
       _ = try await isCreated
     }
   }

@@ -24,7 +24,7 @@ static bool is_on_disk(int file, struct stat *status) {
 // MARK: Reading
 
 static bool has_faults(const struct disk *disk) {
-  return disk && (disk->settings.delay || disk->settings.failing_reads);
+  return disk && (disk->settings.delay || disk->settings.read_delay || disk->settings.failing_reads);
 }
 
 long read_file(int file, const struct iovec *parts, int count, int64_t offset) {
@@ -32,7 +32,7 @@ long read_file(int file, const struct iovec *parts, int count, int64_t offset) {
   struct stat status;
   // Files of /proc take no space on any disk.
   if (UNLIKELY(has_faults(disk)) && is_on_disk(file, &status) && status.st_blocks) {
-    wait_for_disk(disk, disk->settings.delay);
+    wait_for_disk(disk, disk->settings.delay + disk->settings.read_delay);
     if (is_chosen(disk->settings.failing_reads)) return failed(EIO);
   }
   return offset < 0 ? kernel(SYS_readv, file, parts, count) : kernel(SYS_preadv, file, parts, count, offset, 0);

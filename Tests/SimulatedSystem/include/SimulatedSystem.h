@@ -110,6 +110,8 @@ struct simulated_disk {
   int64_t free_bytes;
   /// How long each read or write takes, and each sync. Some take up to twice as long.
   int64_t delay, sync_delay;
+  /// How much longer each read takes.
+  int64_t read_delay;
   /// One in so many reads, writes or syncs fails; 0 for none. Some data of a failed sync is lost, although later syncs
   /// succeed.
   uint32_t failing_reads, failing_writes, failing_syncs;
