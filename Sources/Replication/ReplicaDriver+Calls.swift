@@ -87,8 +87,8 @@ extension ReplicaDriver {
   /// Cancelling the task limits the wait to one or two more seconds. The wait does not end at once, because a cancelled
   /// task may still be cleaning up, or performing a batch for other callers.
   ///
-  /// - Throws: `notLeader` if no leader is known or reachable. `closed` if the driver has stopped, or if the task was
-  ///   cancelled and the read was not confirmed in time.
+  /// - Throws: `notLeader` if no leader is known or reachable, or if this member follows and does not catch up.
+  ///   `closed` if the driver has stopped, or if the task was cancelled and the read was not confirmed in time.
   package func catchUpForRead() async throws(StoreError) {
     let id = ReadID(self.lastReadID.add(1, ordering: .relaxed).newValue)
     let result: Result<Void, StoreError> = await withTaskCancellationHandler {
@@ -143,6 +143,25 @@ extension ReplicaDriver {
       return waiters
     }
     for waiter in waiters { waiter.continuation.resume(returning: .failure(.closed)) }
+  }
+
+  /// Nanoseconds for which reads wait on a follower that applies nothing.
+  private static let stuckFollowerTimeout: UInt64 = 2_000_000_000
+
+  /// Whether this member follows, lacks entries, and has applied none for a while. Its disk may be full, or it may need
+  /// a snapshot. That can take hours, so readers must ask another member.
+  static func isStuckFollower(_ state: State) -> Bool {
+    guard let start = state.readWaitStart, state.replica.role != .leader else { return false }
+    return MonotonicClock.now.nanoseconds >= start + Self.stuckFollowerTimeout
+  }
+
+  func failReadsIfStuck() {
+    let waiters = self.state.withLock { state -> [ReadWaiter] in
+      guard !state.readsAwaitingApply.isEmpty, Self.isStuckFollower(state) else { return [] }
+      defer { state.readsAwaitingApply = [] }
+      return state.readsAwaitingApply.map(\.waiter)
+    }
+    for waiter in waiters { waiter.continuation.resume(returning: .failure(.notLeader)) }
   }
 
   /// Whether ``catchUpForRead()`` would return at once.

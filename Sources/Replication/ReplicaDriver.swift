@@ -47,6 +47,8 @@ package final class ReplicaDriver: Sendable {
     var reads: [ReadID: ReadWaiter] = [:]
     /// Reads that wait for an index to be applied.
     var readsAwaitingApply: [(index: UInt64, waiter: ReadWaiter)] = []
+    /// When a read first had to wait for entries since this member last applied one; nanoseconds. Nil if none had to.
+    var readWaitStart: UInt64?
     /// When the reads of cancelled tasks fail if they are still waiting; nanoseconds.
     var cancelledReadDeadlines: [ReadID: UInt64] = [:]
     var watcherCount = 0
@@ -243,6 +245,7 @@ package final class ReplicaDriver: Sendable {
       }
       self.resumeExpiredLeaderWaiters()
       self.failExpiredCancelledReads()
+      self.failReadsIfStuck()
       if MonotonicClock.now.nanoseconds >= nextRetry {
         nextRetry = MonotonicClock.now.nanoseconds + Self.diskRetryInterval
         if self.state.withLock({ $0.isOutOfSpace }) { self.store.retryWrites() }
@@ -373,7 +376,10 @@ package final class ReplicaDriver: Sendable {
         guard let waiter = state.reads.removeValue(forKey: id) else { continue }
         if index.rawValue <= state.applied {
           deferredWork.reads.append((waiter, .success(())))
+        } else if Self.isStuckFollower(state) {
+          deferredWork.reads.append((waiter, .failure(.notLeader)))
         } else {
+          state.readWaitStart = state.readWaitStart ?? MonotonicClock.now.nanoseconds
           state.readsAwaitingApply.append((index.rawValue, waiter))
         }
       case .readFailed(let id, let why):
@@ -645,6 +651,7 @@ extension ReplicaDriver: LogOwner {
         }
         state.readsAwaitingApply.removeAll { $0.index <= state.applied }
       }
+      state.readWaitStart = state.readsAwaitingApply.isEmpty ? nil : state.lastApplyProgressAt
       return deferredWork
     }
     self.runDeferredWork(deferredWork)

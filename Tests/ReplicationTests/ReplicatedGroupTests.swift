@@ -164,8 +164,8 @@ struct ReplicatedGroupTests {
     try await group.expectEqual()
   }
 
-  @Test("A read on a follower fails when the follower can no longer learn of its result")
-  func cutOffReader() async throws {
+  @Test("A read on a follower fails when the follower cannot catch up, or is cut off", arguments: [false, true])
+  func stuckReader(isCutOff: Bool) async throws {
     let group = try await ReplicaGroup(3)
     defer { group.stop() }
     let leader = try await group.leader()
@@ -196,12 +196,14 @@ struct ReplicatedGroupTests {
       }
     }
     await pause()
-    group.isolate(follower)
+    if isCutOff { group.isolate(follower) }
     let result = await reading.value
     #expect(throws: StoreError.notLeader) { try result.get() }
+    await #expect(throws: StoreError.notLeader) { try await driver.catchUpForRead() }
     follower.disk.limitCapacity(1 << 30)
     group.network.heal()
     try await group.expectEqual()
+    try await eventually("it serves reads again") { (try? await driver.catchUpForRead()) != nil }
   }
 
   // MARK: Leading
