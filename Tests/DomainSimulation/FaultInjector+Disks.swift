@@ -36,6 +36,8 @@ extension FaultInjector {
         return { for member in members { self.disk(of: member).setFreeSpace(nil) } }
       }
     case .failing:
+      // A member may replace its store after errors. The unreliable one may have damage that it has not found yet.
+      let member = self.supervisor.hasFailedDisk(unreliable) ? unreliable : member
       let disk = self.disk(of: member)
       let ratio = self.random.element(of: [1, 10, 100, 1000])
       let operation = self.random.element(of: DiskOperation.allCases)

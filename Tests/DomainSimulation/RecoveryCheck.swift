@@ -7,8 +7,11 @@ import BlocktreeSchema
 struct RecoveryCheck: Sendable {
   let owner: Person
   let transcript: Transcript
+  /// Whether a member may need a new store.
+  var mayReplaceStore: @Sendable () -> Bool = { false }
 
-  private static let timeout = Duration.seconds(20)
+  /// A cluster lets 30 seconds pass between two replacements of stores.
+  private var timeout: Duration { .seconds(self.mayReplaceStore() ? 50 : 20) }
 
   /// Waits until there is a leader, and all members vote and have applied its changes.
   func waitForHealth() async {
@@ -49,7 +52,7 @@ struct RecoveryCheck: Sendable {
   /// - Parameter attempt: returns what is missing; nil if nothing is.
   private func retry(_ what: String, _ attempt: () async throws -> String?) async {
     let event = self.transcript.begin("wait until \(what)", by: "check", on: "cluster")
-    let deadline = WorldTime.now + Self.timeout
+    let deadline = WorldTime.now + self.timeout
     while true {
       let problem: String
       do {
@@ -59,7 +62,7 @@ struct RecoveryCheck: Sendable {
       guard WorldTime.now < deadline else {
         self.transcript.end(event, problem)
         return self.transcript.report(
-          "expected \(Self.timeout) after the last fault: \(what); \(problem)", on: "cluster")
+          "expected \(self.timeout) after the last fault: \(what); \(problem)", on: "cluster")
       }
       try? await Task.sleep(for: .milliseconds(50))
     }

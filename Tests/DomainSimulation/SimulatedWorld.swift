@@ -106,7 +106,7 @@ package struct SimulatedWorld: Sendable {
     let work = Workload(self.people + others, self.transcript, self.values, hasFaults: self.plan.hasFaults)
     let leases = try await LeaseWork(self.people, self.transcript)
     let large = try await LargeDirectoryWork.inSomeWorlds(self.people + others, self.transcript)
-    let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
+    let recovery = RecoveryCheck(owner: self.people[0], transcript: self.transcript) { supervisor.mayHaveDamagedData }
     let retries = try await RetryWork(self.people, supervisor, self.transcript)
     let firstAttempts = Task { await retries.run() }
     defer { firstAttempts.cancel() }
