@@ -145,19 +145,16 @@ extension ReplicaDriver {
     for waiter in waiters { waiter.continuation.resume(returning: .failure(.closed)) }
   }
 
-  /// Nanoseconds for which reads wait on a follower that applies nothing.
-  private static let stuckFollowerTimeout: UInt64 = 2_000_000_000
-
   /// Whether this member follows, lacks entries, and has applied none for a while. Its disk may be full, or it may need
   /// a snapshot. That can take hours, so readers must ask another member.
-  static func isStuckFollower(_ state: State) -> Bool {
+  func isStuckFollower(_ state: State) -> Bool {
     guard let start = state.readWaitStart, state.replica.role != .leader else { return false }
-    return MonotonicClock.now.nanoseconds >= start + Self.stuckFollowerTimeout
+    return MonotonicClock.now.nanoseconds - start >= self.stuckFollowerTimeout
   }
 
   func failReadsIfStuck() {
     let waiters = self.state.withLock { state -> [ReadWaiter] in
-      guard !state.readsAwaitingApply.isEmpty, Self.isStuckFollower(state) else { return [] }
+      guard !state.readsAwaitingApply.isEmpty, self.isStuckFollower(state) else { return [] }
       defer { state.readsAwaitingApply = [] }
       return state.readsAwaitingApply.map(\.waiter)
     }

@@ -15,6 +15,8 @@ package final class ReplicaDriver: Sendable {
   private let transport: any ReplicaTransport
   /// Nanoseconds without progress in applying pending entries, after which the disk counts as not answering.
   private let applyStallTimeout: UInt64
+  /// Nanoseconds for which reads wait on a follower that applies nothing.
+  let stuckFollowerTimeout: UInt64
   let state: Mutex<State>
   let lastReadID = Atomic<UInt64>(0)
   private let timer = ConditionLock(Timer())
@@ -145,6 +147,8 @@ package final class ReplicaDriver: Sendable {
     let replica = try Replica(configuration, restoring: restored, at: MonotonicClock.now)
     // Wait longer than for writes to the log: applying entries may wait for a checkpoint.
     self.applyStallTimeout = (configuration.storageStallLimit * 5).clampedNanoseconds
+    // Lost entries are sent again after an election timeout.
+    self.stuckFollowerTimeout = max(.seconds(2), configuration.electionTimeout.upperBound * 2).clampedNanoseconds
     let applied = log.applied.rawValue
     self.state = Mutex(
       State(
@@ -376,7 +380,7 @@ package final class ReplicaDriver: Sendable {
         guard let waiter = state.reads.removeValue(forKey: id) else { continue }
         if index.rawValue <= state.applied {
           deferredWork.reads.append((waiter, .success(())))
-        } else if Self.isStuckFollower(state) {
+        } else if self.isStuckFollower(state) {
           deferredWork.reads.append((waiter, .failure(.notLeader)))
         } else {
           state.readWaitStart = state.readWaitStart ?? MonotonicClock.now.nanoseconds

@@ -83,7 +83,8 @@ struct LockCommandTests {
         "bash", ["-c", script, Program.path(of: "btrpc")], environment: ["BLOCKTREE_PROFILE": cluster.profileDirectory]
       ).output
       #expect(listing.contains(" 7 -> /dev/zero"), "\(listing)")
-      #expect(!listing.contains("socket:") && !listing.contains("anon_inode:"), "\(listing)")
+      // One socket marks the programs of the command.
+      #expect(listing.ranges(of: "socket:").count == 1 && !listing.contains("anon_inode:"), "\(listing)")
     }
   }
 
