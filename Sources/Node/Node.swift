@@ -118,8 +118,9 @@ package struct Node: Sendable {
     let life = Task { await self.systemdNotifier?.notifyWatchdog(of: eventLoops) }
     let export = Task { await self.exportTraces(of: identity.credential.domainPath, over: eventLoops) }
     do {
+      let known = KnownProcesses(storedState, members: MemberListFile.read(self.directory))
       let network = try NodeNetwork(
-        identity, startingFrom: storedState, group: eventLoops.next(),
+        identity, knowing: known, group: eventLoops.next(),
         limits: MemberLimits.transport(self.configuration.limits), isTraced: self.traces != nil)
       let context = NodeContext(
         identity: identity, home: home, network: network, listen: listen, pool: pool, eventLoops: eventLoops, end: end,

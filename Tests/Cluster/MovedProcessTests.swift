@@ -70,6 +70,21 @@ struct MovedProcessTests {
     }
   }
 
+  @Test("the first process of a domain becomes a member again after it has lost its store and moved")
+  func movedWithoutStore() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      try await eventually("the first process has noted the others") {
+        let members = try? String(contentsOfFile: "\(cluster.directory(0))/members.json", encoding: .utf8)
+        return [1, 2].allSatisfy { members?.contains(DaemonCluster.path($0)) == true }
+      }
+      try await cluster.stop(0)
+      try FileManager.default.removeItem(atPath: "\(cluster.directory(0))/generation-1")
+      let address = try await cluster.startElsewhere(0)
+      try await cluster.settle()
+      try await self.publishes(0, address, cluster)
+    }
+  }
+
   @Test("the only process of a cluster publishes its address when it moves, and when it moves back")
   func onlyOne() async throws {
     try await DaemonCluster.with(1) { cluster in

@@ -6,7 +6,7 @@ internal import Sectors
 private import Synchronization
 internal import Trust
 
-/// The other members of the cluster, in a file next to the store, in case the store is damaged and cannot name them.
+/// The other members of the cluster, in a file next to the store, in case the store is damaged or lost.
 /// The file is only a hint: each member must still prove its identity.
 final class MemberListFile: Sendable {
   /// The content of the file.

@@ -17,7 +17,7 @@ final class NodeNetwork: Sendable {
   let links: NodeLinks
 
   init(
-    _ identity: NodeDirectory.Identity, startingFrom storedState: StoredNodeState, group: any EventLoop,
+    _ identity: NodeDirectory.Identity, knowing known: KnownProcesses, group: any EventLoop,
     limits: TransportLimits, isTraced: Bool = false
   ) throws {
     let security = try identity.transportSecurity()
@@ -27,7 +27,6 @@ final class NodeNetwork: Sendable {
     // Use a short backoff, so that the process soon notices when the parent cluster returns. Calls have their own
     // pauses.
     limits.maxBackoff = Self.maxBackoff
-    let known = KnownProcesses(storedState)
     let links = NodeLinks(identity, security, group: group, limits: limits, known: known)
     self.links = links
     self.pool = ConnectionPool(
@@ -80,11 +79,19 @@ final class KnownProcesses: Sendable {
 
   private let state: Mutex<State>
 
-  /// - Parameter description: names the processes to contact first.
-  init(_ storedState: StoredNodeState) {
+  /// - Parameters:
+  ///   - storedState: names the processes that existed when this one was added. The first process has none.
+  ///   - members: the last known other members. A process that has lost its store publishes its address through them.
+  init(_ storedState: StoredNodeState, members: [KnownProcess]) {
     var state = State()
+    let members = members.filter { !$0.addresses.isEmpty }
+    for member in members {
+      if let directory = member.path.parent { state.ancestors[directory, default: []].append(member) }
+    }
     for process in (storedState.startFrom ?? [:]).values {
-      guard let path = try? TreePath(parsing: process.path), let directory = path.parent else { continue }
+      guard let path = try? TreePath(parsing: process.path), let directory = path.parent,
+        !members.contains(where: { $0.path == path })
+      else { continue }
       let addresses = process.addresses.compactMap { try? NetworkAddress(parsing: $0) }
       state.ancestors[directory, default: []].append(.init(path: path, addresses: addresses))
     }
