@@ -654,7 +654,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadRequest` messages.
@@ -1400,7 +1401,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -2144,7 +2146,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadRequest` message.
@@ -4055,7 +4058,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -5035,7 +5039,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -6221,7 +6226,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
     /// > version, even if the file changes meanwhile.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+    /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -7300,7 +7306,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
     /// > version, even if the file changes meanwhile.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+    /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
     ///
     /// - Parameters:
     ///   - message: request message to send.

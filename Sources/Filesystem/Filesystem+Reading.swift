@@ -39,8 +39,13 @@ extension Filesystem {
       if let credential = self.credential { return Array(credential[Int(offset)..<Int(end)]) }
       // Otherwise a long read would keep the whole tree in memory.
       if self.tree.loadedNodeCount > 64 { self.tree.forgetUnchangedNodes() }
-      return try await self.content.read(
-        offset..<end, of: self.part, tree: &self.tree, key: self.key, version: self.version)
+      do throws(FilesystemError) {
+        return try await self.content.read(
+          offset..<end, of: self.part, tree: &self.tree, key: self.key, version: self.version)
+      } catch .sector(.notFound(let file)) {
+        // The file may have been replaced. `NOT_FOUND` would tell the caller that the path is free.
+        throw .sector(.versionGone(file, version: self.version, current: Version(0)))
+      }
     }
 
     /// Reads a range and returns the advanced reader, so that one range can be read while another is being sent.

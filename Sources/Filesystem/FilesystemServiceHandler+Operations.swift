@@ -274,17 +274,31 @@ extension FilesystemServiceHandler {
   func readInOneMessage(
     _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Blocktree_V1_ReadResponse {
-    var reader = try await self.reader(request, caller)
-    if request.findsHoles { return try await self.findDataOrHole(request, reader) }
-    let available = reader.info.size - min(request.offset, reader.info.size)
-    let count = request.length == 0 ? available : min(request.length, available)
-    let limit = Filesystem.readByteCountMax
-    guard count <= limit else { throw .tooLarge("length", limit: limit, found: Int(clamping: count)) }
-    let bytes = try await reader.read(offset: request.offset, count: Int(count))
-    self.filesystem.noteSent(plain: bytes.count)
-    return .with {
-      $0.info = reader.info.message
-      $0.data = Data(bytes)
+    try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
+      if request.findsHoles { return try await self.findDataOrHole(request, reader) }
+      let (count, limit) = (request.byteCount(in: reader.info), Filesystem.readByteCountMax)
+      guard count <= limit else { throw .tooLarge("length", limit: limit, found: Int(clamping: count)) }
+      let bytes = try await reader.read(offset: request.offset, count: Int(count))
+      self.filesystem.noteSent(plain: bytes.count)
+      return .with {
+        $0.info = reader.info.message
+        $0.data = Data(bytes)
+      }
+    }
+  }
+
+  /// Runs `body`, which reads the first piece of the file that a request names. Begins again with the newest version if
+  /// the file changes meanwhile: a process can keep a version only if it stores the file.
+  func beginReading<Result>(
+    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity,
+    _ body: (inout Filesystem.FileReader) async throws(FilesystemError) -> Result
+  ) async throws(FilesystemError) -> Result {
+    try await self.filesystem.retryingWhileNil { () async throws(FilesystemError) -> Result? in
+      var reader = try await self.reader(request, caller)
+      do throws(FilesystemError) { return try await body(&reader) } catch {
+        guard error.isConflict else { throw error }
+        return nil
+      }
     }
   }
 
@@ -418,5 +432,13 @@ enum WriteTarget {
       guard case .path(let path) = self else { throw .invalid(field: "open_file") }
       return path
     }
+  }
+}
+
+extension Blocktree_V1_ReadRequest {
+  /// How many of the requested bytes the file has.
+  func byteCount(in file: FileInfo) -> UInt64 {
+    let available = file.size - min(self.offset, file.size)
+    return self.length == 0 ? available : min(self.length, available)
   }
 }

@@ -214,20 +214,23 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     write: @Sendable (FastReadResponse) async throws -> Void
   ) async throws {
     let caller = try self.caller(context)
-    var reader = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
-      try await self.reader(request, caller)
+    if request.findsHoles {
+      let response = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+        try await self.readInOneMessage(request, caller)
+      }
+      return try await write(.other(response))
     }
-    if request.findsHoles { return try await write(.other(self.findDataOrHole(request, reader))) }
+    var (reader, bytes) = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+      try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
+        let count = min(request.byteCount(in: reader.info), UInt64(Self.readByteCount))
+        return try await reader.reading(offset: request.offset, count: Int(count))
+      }
+    }
     var judged = self.filesystem.now()
     try await write(.info(reader.info.message))
-    let size = reader.info.size
-    guard request.offset < size else { return }
-    let available = size - request.offset
-    let end = request.offset + (request.length == 0 ? available : min(request.length, available))
+    let end = request.offset + request.byteCount(in: reader.info)
     func count(from offset: UInt64) -> Int { Int(min(end - offset, UInt64(Self.readByteCount))) }
     var offset = request.offset
-    var bytes: [UInt8]
-    (reader, bytes) = try await reader.reading(offset: offset, count: count(from: offset))
     while !bytes.isEmpty {
       offset += UInt64(bytes.count)
       // Most files are small, and starting a task would take longer than sending this piece.

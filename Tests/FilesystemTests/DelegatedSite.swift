@@ -122,6 +122,9 @@ final class Gate: Sendable {
 
   private let interruption = Mutex<Interruption?>(nil)
 
+  /// Whether versions are not kept for readers, as over a network.
+  let dropsPins = Mutex(false)
+
   /// Runs `body` once, just before the request that follows `count` others.
   func interrupt(after count: Int, _ body: @escaping @Sendable () async -> Void) {
     self.interruption.withLock { $0 = Interruption(left: count, body: body) }
@@ -219,6 +222,8 @@ final class Gate: Sendable {
 
 /// A cluster behind a gate.
 struct GatedVolume: Volume {
+  private final class DroppedPin: BestEffortPin {}
+
   let base: SectorCluster
   let gate: Gate
   let caller: VerifiedCredential
@@ -241,11 +246,14 @@ struct GatedVolume: Volume {
   ) async throws(SectorError) -> BlockContents {
     await self.gate.arrive()
     try self.gate.reach()
+    // The sector service needs the record to check the caller's permission.
+    if self.gate.dropsPins.withLock({ $0 }), try await self.base.record(file) == nil { throw .notFound(file) }
     return try await self.base.read(file, level: level, indexes: indexes, version: version)
   }
   func pinFile(_ file: FileID, version: Version) async throws(SectorError) -> any BestEffortPin {
     await self.gate.arrive()
     try self.gate.reach()
+    if self.gate.dropsPins.withLock({ $0 }) { return DroppedPin() }
     return try await self.base.pinFile(file, version: version)
   }
   func perform(_ commit: Commit, by committer: VerifiedCredential) async throws(SectorError) -> CommitSuccess {

@@ -43,7 +43,8 @@ type FilesystemServiceClient interface {
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
 	// Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
 	// permission to write the file, or to write the directory if the file is new.
@@ -655,7 +656,8 @@ type FilesystemServiceServer interface {
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
+	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	Read(*ReadRequest, FilesystemService_ReadServer) error
 	// Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
 	// permission to write the file, or to write the directory if the file is new.
