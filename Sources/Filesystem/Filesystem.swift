@@ -294,6 +294,8 @@ package final class Filesystem: Sendable {
     let response = await directory.changes.submit(request) { requests in
       await self.performRequests(requests, on: directory)
     }
+    // Another caller's task may have made the commit.
+    if case .success = response { CallCommits.noteCommit() }
     do { return try response.get() } catch { throw self.convertToParentUnreachable(error, about: [directory]) }
   }
 
@@ -532,6 +534,7 @@ package final class Filesystem: Sendable {
         }
       }
       outcome = try await volume.perform(prepared.commit, by: self.identity)
+      CallCommits.noteCommit()
     } catch {
       if case .conflict = error { return nil }
       // A process has this file open. Remember that, so that the retry keeps the inode.

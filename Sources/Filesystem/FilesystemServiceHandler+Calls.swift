@@ -49,8 +49,10 @@ extension FilesystemServiceHandler {
     _ context: ServerContext, _ body: () async throws(FilesystemError) -> Answer
   ) async throws(FilesystemError) -> Answer {
     try await RetryBudget.begin { () async throws(FilesystemError) -> Answer in
-      if context.requiresLeader { return try await body() }
-      return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true, body)
+      try await CallCommits.tracking { () async throws(FilesystemError) -> Answer in
+        if context.requiresLeader { return try await body() }
+        return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true, body)
+      }
     }
   }
 

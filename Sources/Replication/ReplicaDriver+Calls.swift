@@ -87,7 +87,7 @@ extension ReplicaDriver {
   /// Cancelling the task limits the wait to one or two more seconds. The wait does not end at once, because a cancelled
   /// task may still be cleaning up, or performing a batch for other callers.
   ///
-  /// - Throws: `notLeader` if no leader is known or reachable, or if this member follows and does not catch up.
+  /// - Throws: `notLeader` if no leader is known or reachable. `behindLeader` if this member does not catch up.
   ///   `closed` if the driver has stopped, or if the task was cancelled and the read was not confirmed in time.
   package func catchUpForRead() async throws(StoreError) {
     let id = ReadID(self.lastReadID.add(1, ordering: .relaxed).newValue)
@@ -149,7 +149,10 @@ extension ReplicaDriver {
   /// a snapshot. That can take hours, so readers must ask another member.
   func isStuckFollower(_ state: State) -> Bool {
     guard let start = state.readWaitStart, state.replica.role != .leader else { return false }
-    return MonotonicClock.now.nanoseconds - start >= self.stuckFollowerTimeout
+    // Entries that have arrived may wait for a checkpoint.
+    let isApplying = state.applyRequestedThrough > state.applied && !state.isOutOfSpace
+    let timeout = max(self.stuckFollowerTimeout, isApplying ? self.applyStallTimeout : 0)
+    return MonotonicClock.now.nanoseconds - start >= timeout
   }
 
   func failReadsIfStuck() {
@@ -158,7 +161,7 @@ extension ReplicaDriver {
       defer { state.readsAwaitingApply = [] }
       return state.readsAwaitingApply.map(\.waiter)
     }
-    for waiter in waiters { waiter.continuation.resume(returning: .failure(.notLeader)) }
+    for waiter in waiters { waiter.continuation.resume(returning: .failure(.behindLeader)) }
   }
 
   /// Whether ``catchUpForRead()`` would return at once.

@@ -14,7 +14,7 @@ package final class ReplicaDriver: Sendable {
   package let member: MemberID
   private let transport: any ReplicaTransport
   /// Nanoseconds without progress in applying pending entries, after which the disk counts as not answering.
-  private let applyStallTimeout: UInt64
+  let applyStallTimeout: UInt64
   /// Nanoseconds for which reads wait on a follower that applies nothing.
   let stuckFollowerTimeout: UInt64
   let state: Mutex<State>
@@ -381,7 +381,7 @@ package final class ReplicaDriver: Sendable {
         if index.rawValue <= state.applied {
           deferredWork.reads.append((waiter, .success(())))
         } else if self.isStuckFollower(state) {
-          deferredWork.reads.append((waiter, .failure(.notLeader)))
+          deferredWork.reads.append((waiter, .failure(.behindLeader)))
         } else {
           state.readWaitStart = state.readWaitStart ?? MonotonicClock.now.nanoseconds
           state.readsAwaitingApply.append((index.rawValue, waiter))

@@ -31,6 +31,8 @@ package enum StoreError: Error, Hashable, Sendable {
   /// In a cluster only: this member stopped being the leader while the change was in progress. The change may have been
   /// applied, or may be applied later.
   case leadershipLost
+  /// In a cluster only: this member follows, and does not catch up with the leader, so it cannot read.
+  case behindLeader
   /// The store was closed. In a cluster also: a cancelled task stopped waiting for the confirmation of a read.
   case closed
   /// The change breaks this rule of ``Change``. Nothing was done.

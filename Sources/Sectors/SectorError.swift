@@ -92,7 +92,7 @@ package enum SectorError: Error, Hashable, Sendable {
     switch error {
     case .noSpace: self = .noSpace
     case .queueFull: self = .busy
-    case .failed, .closed, .locked: self = .notServing
+    case .failed, .closed, .locked, .behindLeader: self = .notServing
     case .notLeader: self = .notLeader(nil)
     case .leadershipLost: self = .leadershipLost
     case .versionGone(let inode, let version, let current):

@@ -70,6 +70,23 @@ struct MeetingTests {
     }
   }
 
+  @Test("A call that loses the leader after its commit does not report that nothing was done")
+  func leaderLostAfterCommit() async throws {
+    try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
+      let (directory, request) = (path("/d"), filesystem.asOwner)
+      for (commits, expected) in [(false, SectorError.notLeader(nil)), (true, .notServing)] {
+        await #expect(throws: FilesystemError.sector(expected)) {
+          try await CallCommits.tracking { () async throws(FilesystemError) in
+            if commits {
+              _ = try await filesystem.makeDirectory(directory, mode: Mode(truncating: 0o755), parents: false, request)
+            }
+            throw FilesystemError.sector(.notLeader(nil))
+          }
+        }
+      }
+    }
+  }
+
   @Test("A file is opened once if leadership was lost and regained meanwhile")
   func openedTwice() async throws {
     try await InProcessDomain.with { domain in

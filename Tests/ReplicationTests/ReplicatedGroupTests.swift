@@ -198,8 +198,11 @@ struct ReplicatedGroupTests {
     await pause()
     if isCutOff { group.isolate(follower) }
     let result = await reading.value
-    #expect(throws: StoreError.notLeader) { try result.get() }
-    await #expect(throws: StoreError.notLeader) { try await driver.catchUpForRead() }
+    let later = await #expect(throws: StoreError.self) { try await driver.catchUpForRead() }
+    let first = #expect(throws: StoreError.self) { try result.get() }
+    // On a busy machine, a follower that is cut off can notice first that it does not catch up.
+    #expect(first == .behindLeader || isCutOff && first == .notLeader)
+    #expect(later == (isCutOff ? .notLeader : .behindLeader))
     follower.disk.limitCapacity(1 << 30)
     group.network.heal()
     try await group.expectEqual()

@@ -72,6 +72,19 @@ struct WriteForwardingVolume: Volume {
       default: throw error
       }
     }
+    do throws(SectorError) { return try await self.repeatAtLeader(commit, by: committer, confirmation) } catch {
+      // This error would promise that nothing was done.
+      if case .notLeader = error { throw .leadershipLost }
+      throw error
+    }
+  }
+
+  /// Sends a commit to the new leader after this member has lost the leadership. The first attempt may be applied.
+  ///
+  /// - Parameter confirmation: the group of unconfirmed reads that the commit is based on, if any.
+  private func repeatAtLeader(
+    _ commit: Commit, by committer: VerifiedCredential, _ confirmation: ReadConfirmation?
+  ) async throws(SectorError) -> CommitSuccess {
     let leader = try await self.leader()
     // The commit is based on reads as the leader, and another member may have led since. Its changes to other files,
     // such as a new key of a directory above, would not make this commit fail. So if it was not applied yet, retry the

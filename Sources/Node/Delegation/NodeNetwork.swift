@@ -89,10 +89,10 @@ final class KnownProcesses: Sendable {
       if let directory = member.path.parent { state.ancestors[directory, default: []].append(member) }
     }
     for process in (storedState.startFrom ?? [:]).values {
-      guard let path = try? TreePath(parsing: process.path), let directory = path.parent,
-        !members.contains(where: { $0.path == path })
-      else { continue }
+      guard let path = try? TreePath(parsing: process.path), let directory = path.parent else { continue }
       let addresses = process.addresses.compactMap { try? NetworkAddress(parsing: $0) }
+      // If the addresses differ, either may be the newer one.
+      if members.contains(where: { $0.path == path && $0.addresses == addresses }) { continue }
       state.ancestors[directory, default: []].append(.init(path: path, addresses: addresses))
     }
     self.state = Mutex(state)
