@@ -156,7 +156,8 @@ package struct SimulatedWorld: Sendable {
     if random.chance(35) {
       try await LockWork(self.transcript, self.values).lockDuringOutage(among: self.people, injector)
     }
-    if random.chance(25) { try await FullDiskCheck(injector).run() }
+    // A member may find damage when it restarts, and a full disk has no room for a new store.
+    if random.chance(30), !injector.supervisor.mayHaveDamagedData { try await FullDiskCheck(injector).run() }
   }
 
   /// - Returns: whether all operations have ended.
