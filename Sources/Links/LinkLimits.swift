@@ -75,7 +75,7 @@ package struct LinkLimits: Hashable, Sendable {
   package static let helpRetryDelayMax = Duration.seconds(8)
   /// How long a caller is dialled at its addresses before the relay is used.
   package var callerDialTimeout = Duration.milliseconds(1_500)
-  /// How long a caller that could not be dialled is not dialled again.
+  /// How long a caller that could not be dialled is not dialled again, except at the address of a kept connection.
   package var callbackRetryDelay = Duration.seconds(60)
 
   package init() {}

@@ -244,14 +244,19 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
       state.undialableCallers = state.undialableCallers.filter { .now < $0.value }
       return state.undialableCallers[caller.path] != nil
     }
-    guard !offer.addresses.isEmpty, !isResting else { return false }
+    guard !offer.addresses.isEmpty else { return false }
     // Dial only published addresses. Otherwise a caller could make this process dial any address. Published addresses
     // are visible to all, next to the caller's name.
-    let published =
-      (try? await withTimeout(self.limits.helperConnectTimeout) {
-        await self.linkContext.publishedAddresses(caller)
-      }) ?? []
-    var addresses = offer.addresses.filter { published.contains($0) }
+    var addresses: [NetworkAddress] = []
+    if !isResting {
+      let published =
+        (try? await withTimeout(self.limits.helperConnectTimeout) {
+          await self.linkContext.publishedAddresses(caller)
+        }) ?? []
+      addresses = offer.addresses.filter { published.contains($0) }
+    }
+    // Dial the address of a kept connection even after a failure. The caller may only have been restarting its server,
+    // and a request that it sends over that connection has no relay to fall back on.
     if let known = self.outboundLinks.connectedAddress(of: caller.path) {
       addresses.removeAll { $0 == known }
       addresses.insert(known, at: 0)
@@ -273,7 +278,7 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
       return false
     }
     if isReached { return true }
-    if !addresses.isEmpty {
+    if !addresses.isEmpty, !isResting {
       let until = ContinuousClock.now + self.limits.callbackRetryDelay
       self.state.withLock { state in
         if state.undialableCallers.count < Self.undialableCallerCountMax {

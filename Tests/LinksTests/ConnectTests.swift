@@ -131,6 +131,30 @@ struct ConnectTests {
     }
   }
 
+  @Test("After a failed dial, the target still dials a caller to which it keeps a connection")
+  func reversedAfterFailure() async throws {
+    var limits = LinkLimits.patient
+    limits.callbackRetryDelay = .seconds(3_600)
+    let (caller, target) = try await self.site(limits)
+    try await running([caller, target]) {
+      try await self.keeps(caller, target)
+      try await eventually("both know the caller's address") {
+        target.outboundLinks.connectedAddress(of: caller.path) != nil && !caller.broker.ownAddresses.isEmpty
+      }
+      // The caller's server does not know the tokens of this broker, so it closes the connection that the target dials.
+      let failing = LinkBroker(
+        caller.identity, dialer: caller.dialer, kept: caller.kept, awaited: AwaitedConnections(), limits: limits,
+        nowMilliseconds: { LinkProcess.now() }, helpers: { _ in [] })
+      failing.setOwnAddresses(caller.broker.ownAddresses)
+      let error = try await #require(throws: (any Error).self) { _ = try await failing.channel(to: target.path) }
+      #expect(StatusDetails(describing: error).reason == "CONNECTION_NOT_MADE")
+
+      let dialer = Dialer(caller.security, group: caller.eventLoop, broker: caller.broker, links: caller.registry)
+      #expect(try await self.call(target, with: dialer, caller.registry) == .reversed)
+      #expect(target.heard.all == ["/node1"])
+    }
+  }
+
   @Test("The target dials a caller that has published its address")
   func reversed() async throws {
     let addresses = Mutex<[NetworkAddress]>.Values()
