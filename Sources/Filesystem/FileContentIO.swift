@@ -68,6 +68,7 @@ final class FileContentIO: Sendable {
   ) async throws(FilesystemError) -> BlockContents {
     let volume = try await self.volumes.volume(of: file)
     do { return try await volume.read(file, level: level, indexes: indexes, version: version) } catch {
+      if try await self.volumes.isCausedByRemoval(error, of: file, in: volume) { throw .sector(.notFound(file)) }
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
   }

@@ -290,6 +290,7 @@ extension Filesystem {
   func containsCredential(_ entry: DirectoryEntry) async throws(FilesystemError) -> Bool {
     let volume = try await self.volumes.volume(of: entry.fileID)
     do { return try await volume.holdsCredentials(atOrBelow: entry.fileID) } catch {
+      if try await self.volumes.isCausedByRemoval(error, of: entry.fileID, in: volume) { throw .contended }
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
   }

@@ -110,7 +110,7 @@ package final class Filesystem: Sendable {
     self.identity = identity
     self.sectors = sectors
     self.member = member
-    self.volumes = VolumeTable(own: sectors, others: volumes)
+    self.volumes = VolumeTable(own: sectors, others: volumes, home: home?.fileID ?? .rootDirectory)
     self.remoteLookups = neighbours
     self.ancestors = AncestorCache(home: home?.fileID ?? .rootDirectory, volumes: self.volumes)
     self.content = FileContentIO(volumes: self.volumes, workers: CryptoThreadPool(pool: pool))
@@ -177,7 +177,11 @@ package final class Filesystem: Sendable {
     let volume = try await self.volumes.volume(of: file)
     let record: InodeRecord?
     do { record = try await volume.record(file) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      guard try await self.volumes.isCausedByRemoval(error, of: file, in: volume) else {
+        throw FilesystemError(error, sectorSize: volume.sectorSize)
+      }
+      ReadConfirmation.requireNewConfirmation()
+      return nil
     }
     // Check whether this generation is retired only after reading the record: by then, this member has applied every
     // change that was acknowledged before the read.
@@ -537,6 +541,7 @@ package final class Filesystem: Sendable {
       CallCommits.noteCommit()
     } catch {
       if case .conflict = error { return nil }
+      if try await self.volumes.isCausedByRemoval(error, for: prepared.commit, in: volume) { return nil }
       // A process has this file open. Remember that, so that the retry keeps the inode.
       if case .inUse(let files) = error {
         for file in files { self.refusedOpenFileRemovals.note(file, at: self.now()) }

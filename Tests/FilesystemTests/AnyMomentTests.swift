@@ -92,6 +92,48 @@ struct AnyMomentTests {
     }
   }
 
+  @Test("An operation reports that a directory was removed, although the parent cluster does not reveal that")
+  func directoryOfParentCluster() async throws {
+    let operations: [@Sendable (Filesystem, String) async throws -> Void] = [
+      { _ = try await $0.put("\($1)/x", [1]) },
+      { _ = try await $0.makeDirectory("\($1)/x") },
+      { _ = try await $0.names($1) },
+    ]
+    // Only directories from before the delegation are stored by the parent cluster, so each round needs its own.
+    let roundsMax = 32
+    for operation in operations {
+      try await DelegatedSite.with { root in
+        for round in 0..<roundsMax { try await root.makeDirectory("/site/d\(round)") }
+      } _: { site in
+        site.rootGate.hidesMissingInodes.withLock { $0 = true }
+        site.rootGate.dropsPins.withLock { $0 = true }
+        let other = try await site.anotherSiteFilesystem()
+        for round in 0..<roundsMax {
+          let directory = "/site/d\(round)"
+          let isRemoved = Mutex(false)
+          site.rootGate.interrupt(after: round) {
+            do {
+              try await other.remove(directory)
+              isRemoved.withLock { $0 = true }
+            } catch FilesystemError.notEmpty {
+              // The operation was faster.
+            } catch {
+              Issue.record(error, "in round \(round)")
+            }
+          }
+          do { try await operation(site.siteFilesystem, directory) } catch FilesystemError.notFound {
+            #expect(isRemoved.withLock { $0 }, "in round \(round)")
+          }
+          if !site.rootGate.endInterruption() {
+            #expect(round > 0, "Nothing was asked for.")
+            return
+          }
+        }
+        Issue.record("It did not come to an end.")
+      }
+    }
+  }
+
   @Test("An operation finds a file that is being replaced")
   func file() async throws {
     try await Self.withServices { services in

@@ -125,6 +125,9 @@ final class Gate: Sendable {
   /// Whether versions are not kept for readers, as over a network.
   let dropsPins = Mutex(false)
 
+  /// Whether reads of inodes that do not exist are refused, as the sector service does for a process from below.
+  let hidesMissingInodes = Mutex(false)
+
   /// Runs `body` once, just before the request that follows `count` others.
   func interrupt(after count: Int, _ body: @escaping @Sendable () async -> Void) {
     self.interruption.withLock { $0 = Interruption(left: count, body: body) }
@@ -231,9 +234,15 @@ struct GatedVolume: Volume {
   var generation: Generation { self.base.generation }
   var sectorSize: Int { self.base.sectorSize }
 
+  private func requireVisible(_ file: FileID) async throws(SectorError) {
+    guard self.gate.hidesMissingInodes.withLock({ $0 }) else { return }
+    if try await self.base.record(file) == nil { throw .permissionDenied }
+  }
+
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     await self.gate.arrive()
     try self.gate.reach()
+    try await self.requireVisible(file)
     return try await self.base.record(file)
   }
   func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
@@ -246,6 +255,7 @@ struct GatedVolume: Volume {
   ) async throws(SectorError) -> BlockContents {
     await self.gate.arrive()
     try self.gate.reach()
+    try await self.requireVisible(file)
     // The sector service needs the record to check the caller's permission.
     if self.gate.dropsPins.withLock({ $0 }), try await self.base.record(file) == nil { throw .notFound(file) }
     return try await self.base.read(file, level: level, indexes: indexes, version: version)

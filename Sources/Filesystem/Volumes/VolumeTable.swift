@@ -27,11 +27,14 @@ final class VolumeTable: Sendable {
   private static let registeredSessionsMax = 4_096
   private static let directoryCountMax = 65_536
 
+  /// The directory that the filesystem service serves.
+  let home: FileID
   private let own: any Volume
   private let others: (any RemoteVolumeSource)?
   private let state = Mutex(RoutingState())
 
-  init(own: any Volume, others: (any RemoteVolumeSource)?) {
+  init(own: any Volume, others: (any RemoteVolumeSource)?, home: FileID = .rootDirectory) {
+    self.home = home
     self.own = own
     self.others = others
   }
