@@ -108,6 +108,16 @@ extension Filesystem {
     }
   }
 
+  /// Tells a file's cluster that the file is open; false if the cluster refuses that because the file was removed.
+  func keepOpenUnlessRemoved(_ open: OpenInode) async throws(FilesystemError) -> Bool {
+    do throws(FilesystemError) { try await self.keepOpen([open], in: open.fileID.generation) } catch {
+      // Another cluster also answers `permissionDenied` for files that do not exist.
+      guard case .permissionDenied = error, try await self.newestRecord(open.fileID) == nil else { throw error }
+      return false
+    }
+    return true
+  }
+
   /// Tells a file's cluster that an opening has ended. If that fails, the opening ends with its lease. Deletes a file
   /// without a name that no other process has open.
   func releaseHandle(of file: OpenFile) async { await self.releaseHandle(of: file.opening) }

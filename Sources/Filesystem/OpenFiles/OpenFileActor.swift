@@ -185,6 +185,21 @@ extension Filesystem {
   func changeLock(_ request: LockRequest, on file: FileID) async throws(FilesystemError) -> SuccessfulLockChange {
     let volume = try await self.volumes.volume(of: file)
     do { return try await volume.changeLock(request, on: file) } catch {
+      guard try await self.volumes.isCausedByRemoval(error, of: file, in: volume) else {
+        throw FilesystemError(error, sectorSize: volume.sectorSize)
+      }
+      guard request.kind == nil else { throw .sector(.notFound(file)) }
+      // Releasing succeeds, as in this process's own cluster. The stored locks end with their lease.
+      return SuccessfulLockChange(token: 0, lease: .zero, tookOver: false)
+    }
+  }
+
+  /// The lock that conflicts with a request; nil when none does, or the file was removed.
+  func conflictingLock(against request: LockRequest, on file: FileID) async throws(FilesystemError) -> ConflictingLock?
+  {
+    let volume = try await self.volumes.volume(of: file)
+    do { return try await volume.conflictingLock(against: request, on: file) } catch {
+      if try await self.volumes.isCausedByRemoval(error, of: file, in: volume) { return nil }
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
   }

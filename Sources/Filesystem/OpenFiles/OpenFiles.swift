@@ -296,15 +296,10 @@ package final class OpenFiles: Sendable {
     let file = found.inode.fileID
     let open = OpenInode(file, opening: .random())
     let filesystem = self.filesystem
-    do throws(FilesystemError) {
-      try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-        try await filesystem.keepOpen([open], in: file.generation)
-      }
-    } catch {
-      // Another cluster also answers `permissionDenied` for files that do not exist.
-      guard case .permissionDenied = error, try await filesystem.newestRecord(file) == nil else { throw error }
-      return nil
+    let isKept = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
+      try await filesystem.keepOpenUnlessRemoved(open)
     }
+    guard isKept else { return nil }
     if try await filesystem.newestRecord(file) != nil { return ClusterRegisteredFile(open: open, found: found) }
     await self.releaseHandle(of: open)
     return nil
@@ -330,8 +325,10 @@ package final class OpenFiles: Sendable {
           isKnown = false
         }
       }
-      if let open = held, info.fileID == open.fileID {
-        if !isKnown { try await self.filesystem.keepOpen([open], in: open.fileID.generation) }
+      if !isKnown, let open = held, info.fileID == open.fileID {
+        isKnown = try await self.filesystem.keepOpenUnlessRemoved(open)
+      }
+      if isKnown, let open = held, info.fileID == open.fileID {
         let found = Filesystem.FoundFile(
           path: path.fileReference.path, inode: inode, info: info, permitted: [.read, .write])
         return ClusterRegisteredFile(open: open, found: found, wasMade: true)
@@ -641,10 +638,7 @@ package final class OpenFiles: Sendable {
     let filesystem = self.filesystem
     return try await WriteForwardingVolume.withLeaderForwarding {
       () async throws(FilesystemError) -> ConflictingLock? in
-      let volume = try await filesystem.volumes.volume(of: file.fileID)
-      do throws(SectorError) { return try await volume.conflictingLock(against: request, on: file.fileID) } catch {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
-      }
+      try await filesystem.conflictingLock(against: request, on: file.fileID)
     }
   }
 
