@@ -69,22 +69,28 @@ extension Filesystem {
         try await self.revokeReadcapsForVersions(of: place, from: principal, writer)
       }
       if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
-        return (info, self.unfinishedTasks().first { $0.record.file == state.fileID && $0.record.kind == .rekey })
+        // The earlier attempt may have failed after its commit, and its task may have ended before that commit. The
+        // stored result does not tell whether the principal had the key.
+        guard case .principal = subject, let key = state.key,
+          key.epoch > 1 || place.found?.entry?.isMarkedCompromised == true
+        else { return (info, nil) }
+        return (info, try await self.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
       }
       if case .principal(let principal) = subject,
         known.record.attributes.part.readcaps.contains(where: { $0.principal == principal })
       {
         try self.requireOtherKeyHolders(than: principal, known.record)
         _ = try await self.requireKey(state, known.record, at: place, path)
-        // Store the task first, so that the keys below are replaced even after a crash.
-        let task = try await self.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer))
-        let info = try await self.rotateKey(of: state.fileID, at: path, request) {
-          $0.principal != principal
-        } changing: {
-          edit, record throws(FilesystemError) in
-          try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
+        let (info, task) = try await self.withRekeyTask(for: state.fileID, at: place.path, .revocationBy(writer)) {
+          () throws(FilesystemError) in
+          try await self.rotateKey(of: state.fileID, at: path, request) {
+            $0.principal != principal
+          } changing: {
+            edit, record throws(FilesystemError) in
+            try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
+          }
         }
-        return (info, try await self.requestRekeyingRun(with: task, writer))
+        return (info, task)
       }
       var edit = Edit(self, caller: request.caller)
       // The file may have been replaced meanwhile, or the principal may have got the key.
@@ -116,18 +122,30 @@ extension Filesystem {
     if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
       return (info, try await self.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
     }
-    let task = try await self.beginTask(.rekey, place.path, state.fileID, for: .principal(writer))
-    let info = try await self.rotateKey(of: state.fileID, at: path, request) { _ in true }
-    return (info, try await self.requestRekeyingRun(with: task, writer))
+    return try await self.withRekeyTask(for: state.fileID, at: place.path, .principal(writer)) {
+      () throws(FilesystemError) in
+      try await self.rotateKey(of: state.fileID, at: path, request) { _ in true }
+    }
   }
 
-  /// Makes sure that a run of the task begins after the last key change. Lets a running task run again. If the task has
-  /// ended, or this process does not lead, stores a new one. Returns the task that will run.
-  func requestRekeyingRun(with task: TaskProgress, _ writer: TreePath) async throws(FilesystemError)
-    -> TaskProgress
-  {
-    if self.member?.isLeading ?? false, task.requestAnotherRun() { return task }
-    return try await self.beginTask(.rekey, task.record.path, task.record.file, for: .revocationBy(writer))
+  /// Runs `change`, which replaces the key of a file, and makes sure that a task runs afterwards. The task is stored
+  /// first, so that it also runs if `change` fails after its commit, or if this process crashes.
+  ///
+  /// - Returns: the result of `change`, and the task that will run.
+  func withRekeyTask<Result>(
+    for file: FileID, at path: TreePath, _ reason: TaskReason, _ change: () async throws(FilesystemError) -> Result
+  ) async throws(FilesystemError) -> (Result, TaskProgress) {
+    let task = try await self.beginTask(.rekey, path, file, for: reason)
+    let result: Result
+    do {
+      task.hold()
+      defer { task.releaseHold() }
+      result = try await change()
+    }
+    if self.member?.isLeading ?? false, task.requestAnotherRun() { return (result, task) }
+    // A hold works only on the leader, so the task may have passed the file already.
+    let next = reason.requester.map { TaskReason.revocationBy($0) } ?? reason
+    return (result, try await self.beginTask(.rekey, task.record.path, task.record.file, for: next))
   }
 
   /// Cuts a directory off by removing its key from the parent directory, or undoes that. Also replaces the key.
@@ -144,18 +162,29 @@ extension Filesystem {
     guard place.parentWithinHome != nil else {
       throw self.home.path.isRoot ? .invalid(field: "path") : self.parentRedirection(upTo: nil)
     }
-    guard known.record.attributes.part.isCutOff != isCutOff else { return FileInfo(known.record) }
-    if isCutOff { try self.requireOtherKeyHolders(than: nil, known.record) }
-    let info = try await self.rotateKey(of: state.fileID, at: path, request, entry: isCutOff ? .without : .with) { _ in
-      true
-    } changing: {
-      edit, record throws(FilesystemError) in
-      // A drain copies the contents to where the parent's key opens them, and makes the originals unreadable.
-      if isCutOff, try self.isDrainingAtOr(below: place.path) { throw .drainRefused(.underWay) }
-      try await edit.setCutOffAttribute(record.fileID, isCutOff)
+    guard known.record.attributes.part.isCutOff != isCutOff else {
+      // The task of an earlier attempt may have ended before that attempt's commit.
+      if !isCutOff, try await self.resultOfEarlierAttempt(request, state.fileID) != nil {
+        _ = try await self.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer))
+      }
+      return FileInfo(known.record)
     }
-    if !isCutOff { _ = try await self.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)) }
-    return info
+    func change() async throws(FilesystemError) -> FileInfo {
+      try await self.rotateKey(of: state.fileID, at: path, request, entry: isCutOff ? .without : .with) { _ in
+        true
+      } changing: {
+        edit, record throws(FilesystemError) in
+        // A drain copies the contents to where the parent's key opens them, and makes the originals unreadable.
+        if isCutOff, try self.isDrainingAtOr(below: place.path) { throw .drainRefused(.underWay) }
+        try await edit.setCutOffAttribute(record.fileID, isCutOff)
+      }
+    }
+    if isCutOff {
+      try self.requireOtherKeyHolders(than: nil, known.record)
+      return try await change()
+    }
+    guard state.key != nil else { throw .noKey(state.fileID) }
+    return try await self.withRekeyTask(for: state.fileID, at: place.path, .revocationBy(writer), change).0
   }
 
   /// Removes a principal's readcaps for a file or directory, which gets a new key. If the principal has replaced its
@@ -382,11 +411,9 @@ extension Filesystem {
     }
     if directory.fileID.generation != file.generation {
       guard entryKey == .replaceExisting else { throw .crossGeneration }
-      // The entry and the inode are in different clusters. Mark the key as compromised first, so that it is replaced
-      // even after a crash. Mark it again after the change: another process may have replaced the key in between, and
-      // sealed the new one to principals who have just lost access.
-      try await self.markCompromised(name, of: file, in: directory)
-      let epoch = try await self.changeBeforeKeyRotation(file, operation, keeping: isKept, changing: changing)
+      // The entry and the inode are in different clusters, so the key is replaced after the change.
+      let epoch = try await self.changeBeforeKeyRotation(
+        file, named: name, in: directory, operation, keeping: isKept, changing: changing)
       return try await self.retryingWhileNil { () throws(FilesystemError) -> Void? in
         try await self.markCompromised(name, of: file, in: directory)
         // Another process may be about to switch to a key that was created before the change.
@@ -449,18 +476,26 @@ extension Filesystem {
     return try await self.operationResult(of: operation.id, by: operation.principal, in: generation) != nil
   }
 
-  /// Changes attributes and removes readcaps, before the key is replaced.
+  /// Changes attributes and removes readcaps, before the key is replaced. The key is marked as compromised at the time
+  /// of the change, so it is replaced even after a crash.
   ///
   /// - Returns: the epoch of the inode's key at that time.
   private func changeBeforeKeyRotation(
-    _ file: FileID, _ operation: (id: OperationID, principal: TreePath)?,
-    keeping isKept: @Sendable (Readcap) -> Bool,
+    _ file: FileID, named name: PathComponent, in directory: InodeState,
+    _ operation: (id: OperationID, principal: TreePath)?, keeping isKept: @Sendable (Readcap) -> Bool,
     changing: @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> UInt32 {
     try await self.retryingConflicts { () throws(FilesystemError) -> UInt32? in
+      let markedEpoch = try await self.markCompromised(name, of: file, in: directory)
       var edit = Edit(self, caller: operation.map { .principal($0.principal) } ?? .principal(self.identity.path))
       if let operation { edit.complete(operation.id, of: operation.principal, about: file) }
       guard let record = try await edit.originalRecord(file) else { throw .notFound }
+      if let markedEpoch, markedEpoch != record.content.part.keyEpoch {
+        // Another process has sealed a new key to all principals, and that process removes the mark. Complete its key
+        // change, and mark the new key.
+        try await self.rotateKey(CompromisedEntry(directory: directory, name: name))
+        return nil
+      }
       try await changing(&edit, record)
       try await edit.filterReadcaps(of: file, keeping: isKept)
       if let committed = try await self.commit(&edit)?[file] { return committed.content.part.keyEpoch }
@@ -468,22 +503,26 @@ extension Filesystem {
     }
   }
 
-  /// Marks the key in an entry as compromised.
+  /// Marks the key in an entry as compromised, and returns its epoch; nil if the entry has no key.
+  @discardableResult
   private func markCompromised(
     _ name: PathComponent, of file: FileID, in directory: InodeState
-  ) async throws(FilesystemError) {
+  ) async throws(FilesystemError) -> UInt32? {
+    let epoch = ResultBox<UInt32>()
     let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.sectors.sectorSize) {
       edit throws(FilesystemError) in
       edit.caller = .principal(self.identity.path)
       guard var entry = try await edit.entry(name, in: directory), entry.fileID == file else {
         throw .keyOutdated(file)
       }
+      epoch.value = entry.key?.epoch
       guard !entry.isMarkedCompromised else { return nil }
       entry.isMarkedCompromised = true
       try await edit.update(entry, in: directory)
       return nil
     }
     _ = try await self.commitDirectoryChange(directory, request)
+    return epoch.value
   }
 }
 

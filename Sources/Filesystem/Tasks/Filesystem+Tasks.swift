@@ -109,7 +109,7 @@ extension Filesystem {
   }
 
   /// Runs a task, and then the next ones that are due.
-  private func runDueTasks(from first: TaskProgress) async {
+  func runDueTasks(from first: TaskProgress) async {
     var next: TaskProgress? = first
     while let progress = next {
       await self.run(progress)

@@ -28,11 +28,20 @@ package final class TaskProgress: Sendable {
     /// Number of failed runs during which clients had to wait.
     var interruptionCount = 0
     var isRerunRequested = false
+    /// Number of changes in progress that the task must outlast.
+    var holdCount = 0
+    /// Whether the task has no work left, and only waits for those changes.
+    var isIdle = false
     /// Whether the task has ended or is about to end.
     var isOver = false
 
     var isDue: Bool {
-      self.figures.state == .waiting && self.retryTime.map { $0 <= .now } ?? true && !self.isStopped
+      self.figures.state == .waiting && self.retryTime.map { $0 <= .now } ?? true && !self.isStopped && !self.isIdle
+    }
+
+    mutating func requestRun() {
+      self.isIdle = false
+      if self.figures.state == .running { self.isRerunRequested = true }
     }
   }
 
@@ -116,18 +125,30 @@ package final class TaskProgress: Sendable {
   func requestAnotherRun() -> Bool {
     self.inner.withLock { inner in
       guard !inner.isOver, !inner.isStopped else { return false }
-      if inner.figures.state == .running { inner.isRerunRequested = true }
+      inner.requestRun()
       return true
     }
   }
 
-  /// Ends a run. Returns whether another run was requested; if not, the task is over.
+  /// Keeps the task from finishing until ``releaseHold()`` is called. The task can still run.
+  func hold() { self.inner.withLock { $0.holdCount += 1 } }
+
+  /// Ends one ``hold()``, and lets the task run again.
+  func releaseHold() {
+    self.inner.withLock { inner in
+      inner.holdCount -= 1
+      inner.requestRun()
+    }
+  }
+
+  /// Ends a run. Returns whether another run was requested or the task is held; if not, the task is over.
   func endRun() -> Bool {
     self.inner.withLock { inner in
-      guard inner.isRerunRequested else {
+      guard inner.isRerunRequested || inner.holdCount > 0 else {
         inner.isOver = true
         return false
       }
+      inner.isIdle = !inner.isRerunRequested
       inner.isRerunRequested = false
       inner.figures.state = .waiting
       return true

@@ -39,13 +39,13 @@ extension Filesystem {
       guard let record = try await self.newestRecord(entry.fileID),
         record.attributes.part.readcaps.contains(where: { $0.principal == principal })
       else { continue }
-      // Store the task first, so that the old sectors are sealed with the new key even after a crash.
       let path = TreePath(found: place.path.components.dropLast() + [entry.name])
-      let task = try await self.beginTask(.rekey, path, entry.fileID, for: .revocationBy(writer))
-      try await self.retryingOutdatedKeys { () throws(FilesystemError) in
-        try await self.revokeReadcaps(holder, from: entry.fileID)
+      _ = try await self.withRekeyTask(for: entry.fileID, at: path, .revocationBy(writer)) {
+        () throws(FilesystemError) in
+        try await self.retryingOutdatedKeys { () throws(FilesystemError) in
+          try await self.revokeReadcaps(holder, from: entry.fileID)
+        }
       }
-      _ = try await self.requestRekeyingRun(with: task, writer)
     }
   }
 
