@@ -21,6 +21,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/personality.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -337,6 +338,10 @@ EXPORT int simulated_main(int count, char **arguments) {
   sigset_t all;
   sigfillset(&all);
   sigprocmask(SIG_SETMASK, &all, NULL);
+  // End the world when the parent ends, even by SIGKILL. The kernel also sends the signal when only the thread that
+  // started this process ends, so that thread must wait for it.
+  pid_t parent = (pid_t)kernel(SYS_getppid);
+  if (prctl(PR_SET_PDEATHSIG, SIGTERM) || kernel(SYS_getppid) != parent) exit(FAILED);
   if (personality(ADDR_NO_RANDOMIZE) < 0) {
     // The default profile of Docker forbids it.
     perror("simulation: cannot switch off the randomisation of addresses, so that no run could be repeated");

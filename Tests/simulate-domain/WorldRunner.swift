@@ -50,6 +50,7 @@ struct WorldRunner {
       jobs.append(try self.start(job: job, from: self.options.firstSeed + first, count: count))
     }
     var summary = Summary()
+    // Wait on the thread that has started the jobs: they end when it ends.
     for job in jobs {
       var status: Int32 = 0
       while waitpid(job.process, &status, 0) < 0, errno == EINTR {}
