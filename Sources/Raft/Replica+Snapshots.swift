@@ -16,6 +16,11 @@ extension Replica {
     self.peers[number].endSnapshot(through: index.map { min($0, self.log.lastIndex) }, at: self.now)
   }
 
+  mutating func snapshotRefused(for member: MemberID) {
+    guard self.role == .leader, let number = self.peerNumber(member) else { return }
+    self.peers[number].snapshotRefused(at: self.now)
+  }
+
   mutating func installed(_ metadata: SnapshotMetadata, into effects: inout [Effect]) {
     let position = metadata.position
     // Ignore a snapshot that appends have overtaken.

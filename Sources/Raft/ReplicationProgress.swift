@@ -36,8 +36,8 @@ package struct ReplicationProgress: Hashable, Sendable {
   package var hasWritableDisk = true
   /// When the member first and last refused the entry after `match`, because its disk is full.
   private var diskFullRefusalPeriod: ClosedRange<Instant>?
-  /// The number of snapshots that have failed since the member last made progress.
-  private var failedSnapshotCount = 0
+  /// The number of snapshots that a full disk has prevented since the member last made progress.
+  private var refusedSnapshotCount = 0
   /// How much longer than usual the member can wait for a heartbeat.
   package var heartbeatDelayAcceptedByMember: UInt64 = 0
 
@@ -104,7 +104,7 @@ package struct ReplicationProgress: Hashable, Sendable {
   package mutating func logMatched(_ index: LogIndex, at now: Instant) -> Bool {
     let isNews = index > self.match
     self.match = max(self.match, index)
-    if isNews { (self.diskFullRefusalPeriod, self.failedSnapshotCount) = (nil, 0) }
+    if isNews { (self.diskFullRefusalPeriod, self.refusedSnapshotCount) = (nil, 0) }
     self.appendWaitStart = now
     if self.state == .probe {
       self.become(.replicate, next: self.match.next, at: now)
@@ -157,8 +157,8 @@ package struct ReplicationProgress: Hashable, Sendable {
     return diskFullRefusalPeriod.upperBound >= diskFullRefusalPeriod.lowerBound.advanced(by: nanoseconds)
   }
 
-  /// Whether the member needs a snapshot, and has failed to take one more than once, as it does without disk space.
-  package var isRefusingSnapshots: Bool { self.failedSnapshotCount > 1 }
+  /// Whether the member needs a snapshot, and a full disk has prevented that more than once.
+  package var isRefusingSnapshots: Bool { self.refusedSnapshotCount > 1 }
 
   /// Treats all appends in transit as lost.
   package mutating func appendsLost(at now: Instant) {
@@ -188,9 +188,16 @@ package struct ReplicationProgress: Hashable, Sendable {
   package mutating func endSnapshot(through index: LogIndex?, at now: Instant) {
     guard self.state == .snapshot else { return }
     self.become(.probe, next: max(self.match, index ?? self.match).next, at: now)
-    self.failedSnapshotCount = index == nil ? self.failedSnapshotCount + 1 : 0
+    if index != nil { self.refusedSnapshotCount = 0 }
     // After a failure, wait as long as for a lost probe before trying again.
     if index == nil { self.isProbeInFlight = true }
+  }
+
+  /// The snapshot has failed because a disk is full.
+  package mutating func snapshotRefused(at now: Instant) {
+    guard self.state == .snapshot else { return }
+    self.refusedSnapshotCount += 1
+    self.endSnapshot(through: nil, at: now)
   }
 
   private mutating func become(_ state: State, next: LogIndex, at now: Instant) {

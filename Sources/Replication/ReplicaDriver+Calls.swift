@@ -311,7 +311,7 @@ extension ReplicaDriver {
   // MARK: Snapshots
 
   /// Members that need a snapshot, with the lowest index that it must reach. Returns each request once. Call
-  /// ``snapshotTransferEnded(for:through:)`` after the transfer.
+  /// ``snapshotTransferEnded(for:through:)`` or ``snapshotRefused(for:)`` after the transfer.
   package func takeSnapshotRequests() -> [MemberID: UInt64] {
     self.state.withLock { state in
       defer { state.snapshotsWanted = [:] }
@@ -330,4 +330,7 @@ extension ReplicaDriver {
       self.stepReplica([.snapshotFailed(to: member)])
     }
   }
+
+  /// Reports that a transfer has failed because a disk is full.
+  package func snapshotRefused(for member: MemberID) { self.stepReplica([.snapshotRefused(to: member)]) }
 }

@@ -38,10 +38,12 @@ struct RaftSnapshotTests {
     #expect(effects.contains(.sendSnapshot(to: 3, atLeast: 3)))
   }
 
+  enum Transfer { case refused, failed, running }
+
   @Test(
     "A leader hands over if one follower has no room for its next entry, and the other one none for a snapshot",
-    arguments: [true, false])
-  func blockedByFullDisks(failsSnapshots: Bool) throws {
+    arguments: [.refused, .failed, .running] as [Transfer])
+  func blockedByFullDisks(transfer: Transfer) throws {
     var subject = try Subject(log: commands(1, 2, 3))
     subject.lead()
     subject.step(.compacted(through: 3))
@@ -51,12 +53,13 @@ struct RaftSnapshotTests {
     for _ in 0..<100 where subject.replica.role == .leader {
       subject.hear(2, 5, .appendReply(.unwritable))
       for member: MemberID in [2, 3] { subject.hear(member, 5, .heartbeatReply(round: 1, isWritable: true)) }
-      if failsSnapshots { subject.step(.snapshotFailed(to: 3)) }
+      if transfer == .refused { subject.step(.snapshotRefused(to: 3)) }
+      if transfer == .failed { subject.step(.snapshotFailed(to: 3)) }
       sent += subject.wake().sent
     }
-    // A snapshot that is still on its way will end the wait.
-    #expect(subject.replica.role == (failsSnapshots ? .follower : .leader))
-    #expect(sent.contains(Sent(2, .timeoutNow)) == failsSnapshots)
+    // A snapshot that is still on its way, or is retried after a broken connection, will end the wait.
+    #expect(subject.replica.role == (transfer == .refused ? .follower : .leader))
+    #expect(sent.contains(Sent(2, .timeoutNow)) == (transfer == .refused))
   }
 
   @Test("A follower whose log matches again needs no snapshot, however it caught up")

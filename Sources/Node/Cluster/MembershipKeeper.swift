@@ -279,6 +279,11 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     }
   }
 
+  /// Whether a snapshot has failed because the receiver has no space for it, or this store none for its checkpoint.
+  static func isCausedByFullDisk(_ error: any Error) -> Bool {
+    (error as? StatusDetails)?.reason == "NO_SPACE" || error as? StoreError == .noSpace
+  }
+
   /// Forgets the identity of the process at a path, so that it is asked again. A snapshot gives the process a store,
   /// and another process may have replaced it.
   private func expireCachedIdentity(_ path: TreePath) {
@@ -304,6 +309,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   private func sendSnapshot(to member: MemberID) async {
     var index: StoreLogIndex?
+    var isRefused = false
     if let path = self.cluster.path(of: member) {
       do {
         let snapshot = try await self.cluster.store.snapshot()
@@ -320,6 +326,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         await self.waitUntilFollowing(member, snapshot.index)
       } catch {
         self.incarnations.checkRefusal(error)
+        isRefused = Self.isCausedByFullDisk(error)
         self.logger.warning("a snapshot was not sent", metadata: ["to": "\(path)", "error": "\(error)"])
         if self.state.withLock({ $0.damageHandover.shouldHandOver(after: error, at: .now) }) {
           await LeadershipHandover.handOverLeadership(self.cluster.replica)
@@ -331,7 +338,11 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       }
       self.expireCachedIdentity(path)
     }
-    if index == nil { self.cluster.replica.snapshotTransferEnded(for: member, through: nil) }
+    if isRefused {
+      self.cluster.replica.snapshotRefused(for: member)
+    } else if index == nil {
+      self.cluster.replica.snapshotTransferEnded(for: member, through: nil)
+    }
     self.state.withLock { _ = $0.snapshotRecipients.remove(member) }
     // The member may need another snapshot by now, because the entries after this one are gone. `sendSnapshots` has
     // ignored that request, and the consensus does not repeat it before the transfer has ended.
