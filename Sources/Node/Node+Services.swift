@@ -16,10 +16,16 @@ extension Node {
     let (member, clients) = (components.member, components.clients)
     let server = try self.makeServer(components, context)
     var services: [any ServiceLifecycle.Service] = []
-    if let member {
+    let deadline = member.map {
+      StopDeadline(
+        replica: $0.sectors.replica, connections: server.transport.connections,
+        gracePeriod: self.configuration.gracePeriod, pool: context.pool, logger: self.logger)
+    }
+    if let member, let deadline {
       services.append(
         StoreSupervisor(
           store: member.store, replica: member.sectors.replica, health: components.health, logger: self.logger))
+      services.append(deadline)
     }
     services += self.metricsServices(server)
     if let member { services.append(MemberConnectionService(connections: member.connections)) }
@@ -46,7 +52,7 @@ extension Node {
       if let openFiles = clients.openFiles { services.append(OpenFileService(files: openFiles)) }
     }
     // The last to start, and so the first to end.
-    return services + [ShutdownWatch(end: context.end)]
+    return services + [ShutdownWatch(end: context.end, deadline: deadline)]
   }
 
   private func makeCallAnsweringService(_ server: NodeServer) -> CallServing {
@@ -159,7 +165,7 @@ extension Node {
           serviceName: String(describing: type(of: $0)))
       },
       logger: self.logger.atLeast(.warning))
-    // Calls are ended when the grace time is over. This limit is only for unexpected delays.
+    // Calls and waits for commits are ended when the grace time is over. This limit is only for unexpected delays.
     configuration.maximumGracefulShutdownDuration = self.configuration.gracePeriod + .seconds(30)
     try await ServiceGroup(configuration: configuration).run()
   }

@@ -3,12 +3,21 @@
 import SectorStore
 import Synchronization
 
-/// The host's files, on a disk that tests can make fail: every sync then reports an error.
+/// The host's files, on a disk that tests can make fail: every sync then reports an error. Tests can
+/// also fill the disk.
 final class FailingFiles: FileLayer {
   private let host = HostFiles()
   private let isBroken = Atomic(false)
+  private let isFull = Atomic(false)
 
   func breakDown() { self.isBroken.store(true, ordering: .releasing) }
+
+  /// Makes all further allocations fail. The disk still reports free space, so changes are accepted and then wait.
+  func fillUp() { self.isFull.store(true, ordering: .releasing) }
+
+  fileprivate func checkSpace() throws(FileError) {
+    if self.isFull.load(ordering: .acquiring) { throw .noSpace }
+  }
 
   fileprivate func check() throws(FileError) {
     // The value of EIO.
@@ -58,7 +67,11 @@ private final class FailingFile: StoreFile {
     try self.file.sync()
   }
 
-  func allocate(_ range: Range<UInt64>) throws(FileError) { try self.file.allocate(range) }
+  func allocate(_ range: Range<UInt64>) throws(FileError) {
+    try self.files.checkSpace()
+    try self.file.allocate(range)
+  }
+
   func deallocate(_ range: Range<UInt64>) throws(FileError) { try self.file.deallocate(range) }
   var isSparse: Bool { self.file.isSparse }
   func isAllocatedElseDeallocate(_ range: Range<UInt64>) -> Bool { self.file.isAllocatedElseDeallocate(range) }

@@ -97,8 +97,11 @@ extension StopOrRestartRequest {
 /// Ends when the node must end, which makes all other services end in order.
 struct ShutdownWatch: ServiceLifecycle.Service {
   let end: StopOrRestartRequest
+  /// Nil in a process without a store.
+  let deadline: StopDeadline?
 
   func run() async throws {
     await cancelWhenGracefulShutdown { await self.end.waitUntilRequested() }
+    self.deadline?.start()
   }
 }

@@ -215,7 +215,7 @@ package final class ServedConnections: Sendable {
   }
 
   /// Closes all connections at once.
-  func closeAll() {
+  package func closeAll() {
     self.stopAccepting()
     for channel in self.state.withLock({ $0.channels.all }) { channel.close(promise: nil) }
   }
