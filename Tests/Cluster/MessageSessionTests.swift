@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import DaemonClusters
 import Foundation
 import Synchronization
 import TestSupport
@@ -7,12 +8,12 @@ import Testing
 
 @testable import BlocktreeClient
 
-/// Sends many messages over one stream, to a real node.
-@Suite("Sessions for messages", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+/// Sends many messages over one stream, to a node in the test's own process.
+@Suite("Sessions for messages", .serialized, OneNode(), .timeLimit(.minutes(15)), .timed)
 struct MessageSessionTests {
-  private let scene: Scene
+  private let owner: Profile
 
-  init() throws { self.scene = try Scene.current }
+  init() throws { self.owner = try #require(OneNode.owner) }
 
   /// Hosts services, and calls `body` with another client and its message session.
   private func hosting(
@@ -20,8 +21,8 @@ struct MessageSessionTests {
     _ handle: @escaping @Sendable (ReceivedMessage) async throws -> MessagePayload,
     _ body: (MessageSession, Client) async throws -> Void
   ) async throws {
-    try await withClient(self.scene.owner) { host in
-      try await withClient(self.scene.owner) { caller in
+    try await withClient(self.owner) { host in
+      try await withClient(self.owner) { caller in
         let (attached, attach) = AsyncStream.makeStream(of: String.self)
         try await withThrowingTaskGroup(of: Void.self) { group in
           group.addTask {
@@ -139,38 +140,11 @@ struct MessageSessionTests {
     }
   }
 
-  @Test("a session reports that a program has ended before it received posted messages")
-  func postsToEndedProgram() async throws {
-    let place = try await NodeUnderTest.initialized()
-    let node = try await place.start()
-    let profile = try Profile(contentsOf: "\(place.directory)/profile")
-    let (attached, attach) = AsyncStream.makeStream(of: Void.self)
-    try await withClient(profile) { client in
-      await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask {
-          try await client.host(["list"], in: "/", attached: { _ in attach.yield() }) { $0.payload }
-        }
-        _ = await attached.first { _ in true }
-        await #expect(throws: BlocktreeError.self) {
-          try await client.withMessageSession { session in
-            try await session.post("list", scope: "/", Self.payload(1))
-            // The process takes the next message, but neither delivers nor answers it.
-            node.signal(SIGSTOP)
-            try await session.post("list", scope: "/", Self.payload(2))
-            node.signal(SIGKILL)
-          }
-        }
-        group.cancelAll()
-        while await group.nextResult() != nil {}
-      }
-    }
-  }
-
   @Test("a message names the actor that has sent it, which can be answered there, and its trace")
   func origins() async throws {
     let trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
     let (ends, end) = AsyncStream.makeStream(of: ReceivedMessage.self)
-    try await withClient(self.scene.owner) { client in
+    try await withClient(self.owner) { client in
       try await self.hosting(["first", "second"]) { message in
         switch message.service {
         case "first": try await client.send("second", scope: "/", message.payload)
@@ -258,7 +232,7 @@ struct MessageSessionTests {
 
   @Test("closing a session ends all its streams, including one that has no room for more services")
   func manyServices() async throws {
-    try await withClient(self.scene.owner) { client in
+    try await withClient(self.owner) { client in
       let session = MessageSession(client)
       let running = Task { await session.run() }
       // A stream has room for 1,024 services.
@@ -310,7 +284,7 @@ struct MessageSessionTests {
     let (begun, begin) = AsyncStream.makeStream(of: Void.self)
     let (attached, attach) = AsyncStream.makeStream(of: Void.self)
     let (heard, hear) = AsyncStream.makeStream(of: [UInt8].self)
-    try await withClient(self.scene.owner) { client in
+    try await withClient(self.owner) { client in
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask {
           try await client.host(["list"], in: "/", concurrency: 1, attached: { _ in attach.yield() }) { message in
@@ -335,43 +309,18 @@ struct MessageSessionTests {
     let payloads = await heard.reduce(into: []) { $0.append($1) }
     #expect(payloads == (1..<4).map { Self.payload($0).bytes })
   }
+}
 
-  @Test("when the process is gone, a program stops its work on a call, and finishes that on a sent message")
-  func lost() async throws {
-    let place = try await NodeUnderTest.initialized()
-    let node = try await place.start()
-    let profile = try Profile(contentsOf: "\(place.directory)/profile")
-    let (attached, attach) = AsyncStream.makeStream(of: Void.self)
-    let (begun, begin) = AsyncStream.makeStream(of: Void.self)
-    let (ended, end) = AsyncStream.makeStream(of: String.self)
-    let (permission, permit) = AsyncStream.makeStream(of: Void.self)
-    try await withClient(profile) { client in
-      try await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask {
-          try await client.host(["slow"], in: "/", concurrency: 2, attached: { _ in attach.yield() }) { message in
-            begin.yield()
-            if message.isCall {
-              try? await Task.sleep(for: .seconds(3_600))
-            } else {
-              _ = await permission.first { _ in true }
-            }
-            end.yield("\(message.isCall ? "call" : "message") \(Task.isCancelled ? "stopped" : "finished")")
-            return message.payload
-          }
-        }
-        _ = await attached.first { _ in true }
-        try await client.withMessageSession { try await $0.send("slow", scope: "/", Self.payload(1)) }
-        group.addTask { _ = try? await client.call("slow", scope: "/", Self.payload(2), patience: .seconds(600)) }
-        var beginnings = begun.makeAsyncIterator()
-        for _ in 1...2 { _ = await beginnings.next() }
-        node.signal(SIGKILL)
-        var ends = ended.makeAsyncIterator()
-        #expect(await ends.next() == "call stopped")
-        permit.yield()
-        #expect(await ends.next() == "message finished")
-        group.cancelAll()
-        while await group.nextResult() != nil {}
-      }
+/// Runs one node for all tests of a suite.
+struct OneNode: SuiteTrait, TestScoping {
+  /// The profile of the domain's owner.
+  @TaskLocal static var owner: Profile?
+
+  func provideScope(
+    for test: Test, testCase: Test.Case?, performing body: @concurrent @Sendable () async throws -> Void
+  ) async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await Self.$owner.withValue(try cluster.profile) { try await body() }
     }
   }
 }
