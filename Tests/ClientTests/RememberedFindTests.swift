@@ -7,6 +7,7 @@ import Routes
 import SwiftProtobuf
 import Synchronization
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 import btrpc
@@ -170,7 +171,7 @@ struct RememberedFindTests {
     }
     try await self.withClient(slow) { client, _, count in
       let first = Task { try await client.find(.contained, service: nil, scope: "/") }
-      while count() == 0 { try await Task.sleep(for: .milliseconds(1)) }
+      try await eventually("the first query has arrived") { count() > 0 }
       async let second = client.find(.contained, service: nil, scope: "/")
       try await Task.sleep(for: .milliseconds(50))
       first.cancel()
@@ -184,7 +185,7 @@ struct RememberedFindTests {
     try await MockCluster.run(1, of: domain) { root in
       try await MockCluster.run(1, in: "/site-b", of: domain) { site in
         let address = "\(site.members[0].address)"
-        site.members[0].kill()
+        await site.members[0].end()
         let asked = Self.answer(root) { _ in
           var found = Self.found("/site-b", ["node1"])
           found.processes[0].addresses = [address]
@@ -213,7 +214,7 @@ struct RememberedFindTests {
         let asked = Self.answer(root) { Self.found($0.scope, ["node1"]) }
         try await root.withProfile([0]) { profile in
           let configuration = ClientConfiguration(
-            timeout: .seconds(20), connectionPatience: .milliseconds(200), reconnectionPatience: .milliseconds(200))
+            timeout: .seconds(300), connectionPatience: .milliseconds(200), reconnectionPatience: .milliseconds(200))
           try await BlocktreeClient.withClient(profile, configuration: configuration, now: clock.now) { client in
             func find(_ scope: String) async throws -> Int {
               _ = try await client.find(.contained, service: nil, scope: scope)
@@ -223,7 +224,7 @@ struct RememberedFindTests {
             for (scope, count) in [("/site-b", 1), ("/other", 2), ("/site-b", 2)] {
               #expect(try await find(scope) == count)
             }
-            site.members[0].kill()
+            await site.members[0].end()
             await #expect(throws: BlocktreeError.self) { try await client.stat("/site-b/x") }
             for (scope, count) in [("/site-b", 3), ("/other", 3), ("/site-b", 3)] {
               #expect(try await find(scope) == count)

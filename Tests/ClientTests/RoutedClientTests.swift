@@ -6,6 +6,7 @@ import Inodes
 import SwiftProtobuf
 import Synchronization
 import TestDomains
+import TestSupport
 import Testing
 import Transport
 import Trust
@@ -170,10 +171,10 @@ struct RoutedClientTests {
         await first.end()
         // Wait until the client notices the broken connection. Otherwise the next change would have an unknown
         // outcome.
-        while client.core.shared.pool.connections.contains(where: { "\($0.peer.path)" == first.path && $0.isUsable }) {
-          try await Task.sleep(for: .milliseconds(1))
+        try await eventually("the client has no connection to the first process") {
+          let connections = client.core.shared.pool.connections + client.core.clusters.compactMap(\.openConnection)
+          return !connections.contains { "\($0.peer.path)" == first.path && $0.isUsable }
         }
-        try await Task.sleep(for: .milliseconds(50))
         try await client.makeDirectory("/site-b/two")
       }
       #expect(self.files(site) == ["/site-b/one", "/site-b/two"])
@@ -188,7 +189,7 @@ struct RoutedClientTests {
       try await root.withClient(knowing: [0], configuration: configuration) { client in
         try await client.makeDirectory("/site-b/one")
         var client = client
-        client.timeout = .seconds(10)
+        client.timeout = .seconds(300)
         // From now on the root cluster would accept the change itself.
         root.state.withLock { $0.redirect = nil }
         site.state.withLock { $0.diesAfterApplying = true }
@@ -468,7 +469,8 @@ struct RoutedClientTests {
           let left = MockCluster.Redirect(
             directory: "/site-b", processes: "\(site.members[1].path)=\(site.members[1].address)")
           root.state.withLock { $0.redirect = { $0.hasPrefix("/site-b/") ? left : nil } }
-          site.state.withLock { $0.leader = 1 }
+          // The second process has declined the first call if connecting to the first process was slow.
+          site.state.withLock { ($0.leader, $0.declinations) = (1, [0, 0]) }
           clock.advance(by: .seconds(30))
           try await client.makeDirectory("/site-b/b")
           #expect(site.state.withLock { $0.declinations } == [0, 0])

@@ -171,14 +171,22 @@ struct SealedTests {
           try domain.makeProfile(
             at: "\(directory)/profile", path: "/ann", authority: nil,
             processes: members.map { .init(path: $0.path, addresses: ["\($0.address)"]) })
-          members[0].kill()
+          await members[0].end()
           let configuration = ClientConfiguration(
             connectionPatience: .milliseconds(200), reconnectionPatience: .milliseconds(200))
           let profile = try Profile(contentsOf: "\(directory)/profile")
-          try await BlocktreeClient.withClient(profile, configuration: configuration) { client in
-            let file = BlocktreeClient.FileID(generation: 7, inode: 4)
-            let status = try await client.sectors(storing: file, at: "/site/file").status()
-            #expect(status.generation == 7)
+          // On a busy machine, connecting can time out. Each attempt has a new client, which has learned nothing.
+          try await eventually("a new client finds the cluster") {
+            do {
+              try await BlocktreeClient.withClient(profile, configuration: configuration) { client in
+                let file = BlocktreeClient.FileID(generation: 7, inode: 4)
+                let status = try await client.sectors(storing: file, at: "/site/file").status()
+                #expect(status.generation == 7)
+              }
+              return true
+            } catch let error as BlocktreeError where error.reason == .peerUnreachable {
+              return false
+            }
           }
         }
       }

@@ -33,8 +33,47 @@ struct AnyMemberTests {
     }
   }
 
-  private static func reason(_ body: () async throws -> Void) async -> String? {
-    do { try await body() } catch { return StatusDetails(describing: error).reason ?? "\(error)" }
+  /// Runs `body` with a cluster of three, and starts over with a new cluster if an election makes a call fail.
+  ///
+  /// A busy machine can cause an election at any time, and members wait only three seconds for its end.
+  private static func withSteadyLeader(_ body: (EmbeddedCluster) async throws -> Void) async throws {
+    try await eventually("no election disturbs the calls", within: .seconds(600)) {
+      var hasFinished = false
+      try await EmbeddedCluster.with(3) { cluster in
+        let term = try await cluster.status(of: 0).term
+        do {
+          try await body(cluster)
+          hasFinished = true
+        } catch let error as RPCError where Self.isTransient(error) {
+          let details = StatusDetails(describing: error)
+          if details.reason == "NOT_LEADER", details.metadata["leader"] == nil { return }
+          try await cluster.settle()
+          guard try await cluster.status(of: 0).term > term else { throw error }
+        }
+      }
+      return hasFinished
+    }
+  }
+
+  private static func isTransient(_ error: RPCError) -> Bool {
+    [.unavailable, .resourceExhausted, .aborted].contains(error.code)
+  }
+
+  /// Repeats a call until it succeeds, or fails with an error that is not transient.
+  private static func retrying<Answer>(_ what: Comment, _ call: () async throws -> Answer) async throws -> Answer {
+    var answer: Answer?
+    try await eventually(what) {
+      do { answer = try await call() } catch let error as RPCError where Self.isTransient(error) { return false }
+      return true
+    }
+    return try #require(answer)
+  }
+
+  /// The reason why a call is refused; nil if it succeeds. Throws transient errors, which are not refusals.
+  private static func reason(_ body: () async throws -> Void) async throws -> String? {
+    do { try await body() } catch let error as RPCError where !Self.isTransient(error) {
+      return StatusDetails(describing: error).reason ?? "\(error)"
+    }
     return nil
   }
 
@@ -42,7 +81,7 @@ struct AnyMemberTests {
 
   @Test("each member performs a change once, and the other members recognize a retry")
   func operations() async throws {
-    try await EmbeddedCluster.with(3) { cluster in
+    try await Self.withSteadyLeader { cluster in
       // Call each member, so that at least two calls reach a follower.
       for member in cluster.members {
         let other = (member + 1) % cluster.count
@@ -152,7 +191,7 @@ struct AnyMemberTests {
 
   @Test("a follower changes keys and the trash, and the leader does the work that follows")
   func tasks() async throws {
-    try await EmbeddedCluster.with(3) { cluster in
+    try await Self.withSteadyLeader { cluster in
       _ = try await cluster.addUser("/ann")
       let leader = try await cluster.leader()
       let follower = (leader + 1) % cluster.count
@@ -214,7 +253,7 @@ struct AnyMemberTests {
 
   @Test("a follower names the leader to clients that ask for the leader, and in sessions, as earlier releases expect")
   func leaderOnly() async throws {
-    try await EmbeddedCluster.with(3) { cluster in
+    try await Self.withSteadyLeader { cluster in
       var number = 0
       // The leader may change at any time, so try again.
       try await eventually("a follower names the leader") {
@@ -231,7 +270,8 @@ struct AnyMemberTests {
           }
           guard named == [cluster.path(of: leader), cluster.path(of: leader)] else { return false }
           // The follower has not made the directory. It does so for a client that does not ask for the leader.
-          #expect(await Self.reason { _ = try await files.stat(.with { $0.path = request.path }) } == "NOT_FOUND")
+          let reason = try await Self.reason { _ = try await files.stat(.with { $0.path = request.path }) }
+          #expect(reason == "NOT_FOUND")
           return try await files.makeDirectory(request).info.type == .directory
         }
       }
@@ -262,7 +302,7 @@ struct AnyMemberTests {
 
   @Test("each member permits a caller what the leader permits, and refuses a removed user")
   func rights() async throws {
-    try await EmbeddedCluster.with(3) { cluster in
+    try await Self.withSteadyLeader { cluster in
       let ann = try await cluster.addUser("/ann")
       try await cluster.withClient { owner in
         try await owner.makeDirectory("/closed", mode: 0o700)
@@ -273,15 +313,16 @@ struct AnyMemberTests {
           let files = Files.Client(wrapping: connection.client)
           _ = try await files.makeDirectory(.with { $0.path = "/open/\(member)" })
           for path in ["/closed/\(member)", "/\(member)"] {
-            #expect(
-              await Self.reason { _ = try await files.makeDirectory(.with { $0.path = path }) } == "PERMISSION_DENIED")
+            let reason = try await Self.reason { _ = try await files.makeDirectory(.with { $0.path = path }) }
+            #expect(reason == "PERMISSION_DENIED")
           }
           let grant = Blocktree_V1_GrantRequest.with {
             $0.path = "/closed"
             $0.principal = "/ann"
             $0.permission = 7
           }
-          #expect(await Self.reason { _ = try await files.grant(grant) } == "PERMISSION_DENIED")
+          let reason = try await Self.reason { _ = try await files.grant(grant) }
+          #expect(reason == "PERMISSION_DENIED")
           // The process acted for the caller, and not with its own permissions.
           let info = try await files.stat(.with { $0.path = "/open/\(member)" }).info
           #expect(info.owner == "/ann")
@@ -292,7 +333,7 @@ struct AnyMemberTests {
       try await cluster.withConnection(to: follower, as: ann) { connection in
         let files = Files.Client(wrapping: connection.client)
         try await cluster.withClient { try await $0.removeCredential("/ann") }
-        #expect(await Self.reason { _ = try await files.makeDirectory(.with { $0.path = "/open/late" }) } != nil)
+        await #expect(throws: (any Error).self) { _ = try await files.makeDirectory(.with { $0.path = "/open/late" }) }
       }
       try await cluster.withClient { owner in
         let names = try await owner.list("/open").reduce(into: []) { $0.append($1.name) }
@@ -312,7 +353,7 @@ struct AnyMemberTests {
       let (progress, report) = AsyncStream.makeStream(of: Int.self)
       try await cluster.withConnection(to: follower) { connection in
         let files = Files.Client(wrapping: connection.client)
-        var operations = try await Operations(at: connection)
+        var operations = try await Self.retrying("a session is open") { try await Operations(at: connection) }
         async let killed: Void = {
           _ = await progress.first { $0 >= count / 3 }
           await cluster.kill(leader)
@@ -324,20 +365,12 @@ struct AnyMemberTests {
           }
           // The answer may be lost with the leader. A retry of the same operation tells the outcome, and must not fail
           // because the first attempt has made the directory.
-          try await eventually("directory \(number) is made") {
-            do {
-              _ = try await files.makeDirectory(request)
-              return true
-            } catch let error as RPCError
-              where [.unavailable, .resourceExhausted, .aborted].contains(error.code)
-            {
-              return false
-            }
-          }
+          _ = try await Self.retrying("directory \(number) is made") { try await files.makeDirectory(request) }
           report.yield(number)
         }
         await killed
-        let names = try await files.list(.with { $0.path = "/" }).entries.filter { $0.type == .directory }.map(\.name)
+        let page = try await Self.retrying("the root is listed") { try await files.list(.with { $0.path = "/" }) }
+        let names = page.entries.filter { $0.type == .directory }.map(\.name)
         #expect(Set(names).isSuperset(of: (0..<count).map { "\($0)" }))
       }
     }

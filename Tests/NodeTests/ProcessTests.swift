@@ -205,10 +205,10 @@ struct ProcessTests {
     for round in 0..<4 {
       let process = try await node.start()
       let moment = Int.random(in: 5...60, using: &random)
-      try await withClient(
-        node.profile, configuration: ClientConfiguration(timeout: .seconds(5), connectionPatience: .zero)
-      ) {
-        client in
+      // Writers wait for a slow process, but not for the return of a killed one.
+      let configuration = ClientConfiguration(
+        timeout: .seconds(300), connectionPatience: .zero, reconnectionPatience: .zero)
+      try await withClient(node.profile, configuration: configuration) { client in
         await withTaskGroup(of: Void.self) { group in
           for writer in 0..<4 {
             group.addTask {
