@@ -136,8 +136,8 @@ final class MockCluster: Sendable {
     var writesAlone = false
     /// Whether members say that they order the writes to an open file.
     var ordersWrites = false
-    /// Delay of data for open files.
-    var writingTime = Duration.zero
+    /// Whether writes to open files wait. They go on when this is false again.
+    var holdsWrites = false
     /// Whether setting attributes is refused.
     var refusesAttributes = false
     /// The answers to each further call of Watch. All but the last end with an error, like a stopping process.
@@ -715,8 +715,8 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   /// Writes to an open file, as an operation of a session.
   private func write(_ request: Blocktree_V1_WriteRequest) async throws -> Blocktree_V1_FileInfo {
     let header = request.header
-    let (writesAlone, time) = self.cluster.state.withLock { ($0.writesAlone, $0.writingTime) }
-    if time > .zero { try await Task.sleep(for: time) }
+    let writesAlone = self.cluster.state.withLock { $0.writesAlone }
+    while self.cluster.state.withLock({ $0.holdsWrites }) { try await Task.sleep(for: .milliseconds(10)) }
     return try await self.change(header.openFile, header.hasOperation ? header.operation : nil) { file in
       let start = header.writeMode == .append ? file.bytes.count : Int(header.offset)
       file.bytes.replaceSubrange(start..<min(start + request.data.count, file.bytes.count), with: request.data)

@@ -169,8 +169,8 @@ struct OpenFileChangeTests {
         var client = client
         (client.timeout, client.reopensFiles) = (.seconds(3), isMount)
         try await client.withOpenFile("/file", writes: true) { file in
-          cluster.state.withLock { $0.writingTime = .seconds(20) }
-          defer { cluster.state.withLock { $0.writingTime = .zero } }
+          cluster.state.withLock { $0.holdsWrites = true }
+          defer { cluster.state.withLock { $0.holdsWrites = false } }
           let error = await #expect(throws: BlocktreeError.self) {
             try await file.write([UInt8](repeating: 1, count: 1 << 20), at: 0)
           }

@@ -54,7 +54,7 @@ struct ClusterDiskTests {
       let files = LargeFiles(cluster)
       // More than the disk can hold.
       let count = 2 * TestDisk.usualBytes >> 20
-      for _ in 0..<count { try await files.writeAndDiscard() }
+      try await files.writeAndDiscard(count)
       let names = try await cluster.withClient { try await $0.trash(of: "/").compactMap(\.trash?.originalName) }
       #expect(names.contains("large-\(count - 1)") && !names.contains("large-0"), "\(names.count)")
     }
@@ -131,24 +131,29 @@ private final class LargeFiles {
   }
 
   /// Writes another file. A leader without free space refuses, and hands leadership over.
-  func write() async throws {
-    try await self.cluster.withClient { client in
-      try await eventually("a file finds room") {
-        do {
-          try await client.writeBytes(Self.contents(self.count), to: Self.path(self.count))
-          return true
-        } catch let error as BlocktreeError where error.reason == .noSpace {
-          return false
-        }
+  func write() async throws { try await self.cluster.withClient { try await self.write(with: $0) } }
+
+  private func write(with client: Client) async throws {
+    let contents = Self.contents(self.count)
+    try await eventually("a file finds room") {
+      do {
+        try await client.writeBytes(contents, to: Self.path(self.count))
+        return true
+      } catch let error as BlocktreeError where error.reason == .noSpace {
+        return false
       }
     }
     self.count += 1
   }
 
-  /// Writes another file, and moves it to the trash.
-  func writeAndDiscard() async throws {
-    try await self.write()
-    try await self.cluster.withClient { _ = try await $0.discard(Self.path(self.count - 1)) }
+  /// Writes further files, and moves each to the trash before it writes the next one.
+  func writeAndDiscard(_ count: Int) async throws {
+    try await self.cluster.withClient { client in
+      for _ in 0..<count {
+        try await self.write(with: client)
+        _ = try await client.discard(Self.path(self.count - 1))
+      }
+    }
   }
 
   /// The files whose content is not as it was written.

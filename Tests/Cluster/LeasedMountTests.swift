@@ -138,7 +138,8 @@ struct LeasedMountTests {
       // The new credential ends the mount's stream. Lookups open another one before the new process serves.
       async let _ = mounts.lookUpUntilCancelled("before/file")
       let member = try #require(try await mounts.cluster.add(1, to: Mounts.path).first)
-      try await mounts.prepare(["after"])
+      // No subdirectories: their leases would count, too, until they have been unused for a minute.
+      try await mounts.run("mkdir --mode 777 after; printf old > after/file", in: ".")
       try await eventually("both mounts hold leases at the new cluster") {
         try await mounts.run("stat file $here/file", in: "after")
         return try await mounts.cluster.metric("blocktree_cluster_leases", of: member) == 2

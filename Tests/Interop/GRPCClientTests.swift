@@ -103,7 +103,7 @@ struct GRPCClientTests {
       try await Program.succeed(
         "go", ["build", "-o", "\(directory)/client", "\(Installed.clients)/go/client.go"],
         environment: [
-          "GO111MODULE": "off", "GOPATH": "/usr/share/gocode:\(directory)", "GOCACHE": "\(directory)/cache",
+          "GO111MODULE": "off", "GOPATH": "/usr/share/gocode:\(directory)", "GOCACHE": Installed.goCache,
           "GOFLAGS": "",
         ])
     }

@@ -9,6 +9,8 @@ enum Installed {
   static let clients = Self.page("Tests/Interop").path()
   /// The cache for clients that take long to compile.
   static let compiledClients = Self.page(".build/clients").path()
+  /// The build cache of `scripts/go`, which compiles many of the same packages as these tests.
+  static let goCache = Self.page(".build/go/cache").path()
 
   /// A file or folder of the project, by its path there.
   static func page(_ path: String) -> URL { Built.package.appending(path: path) }
