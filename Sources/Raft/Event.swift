@@ -23,10 +23,7 @@ public enum Event: Hashable, Sendable {
 
   /// A snapshot requested by ``Effect/sendSnapshot(to:atLeast:)`` was sent, and is durable on the member.
   case snapshotSent(to: MemberID, SnapshotMetadata)
-  /// A requested snapshot was not sent, for another reason than a full disk.
   case snapshotFailed(to: MemberID)
-  /// A requested snapshot was not sent, because a disk is full. A leader that cannot commit without it may step down.
-  case snapshotRefused(to: MemberID)
   /// The driver has received this snapshot from the leader and made it durable. The log on disk is unchanged.
   case snapshotInstalled(SnapshotMetadata)
   /// The driver no longer needs the headers up to this index, because a durable snapshot of its own covers them.
@@ -60,7 +57,7 @@ public enum Effect: Hashable, Sendable {
   case readFailed(ReadID, ReadFailure)
 
   /// The member needs entries that are no longer in this log. Send it a snapshot of at least this index, then report
-  /// ``Event/snapshotSent(to:_:)``, ``Event/snapshotFailed(to:)`` or ``Event/snapshotRefused(to:)``.
+  /// ``Event/snapshotSent(to:_:)`` or ``Event/snapshotFailed(to:)``.
   case sendSnapshot(to: MemberID, atLeast: LogIndex)
   /// Another membership is in force. Until its entry is committed, the former one may return.
   case membershipChanged(Membership, at: LogIndex)

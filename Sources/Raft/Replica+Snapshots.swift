@@ -16,9 +16,13 @@ extension Replica {
     self.peers[number].endSnapshot(through: index.map { min($0, self.log.lastIndex) }, at: self.now)
   }
 
-  mutating func snapshotRefused(for member: MemberID) {
+  /// Records that a full disk has prevented a requested snapshot. Report ``Event/snapshotFailed(to:)`` afterwards. A
+  /// leader that cannot commit without the snapshot may step down.
+  ///
+  /// This is not an event, because programs may switch over all cases of ``Event``.
+  package mutating func recordSnapshotRefusal(for member: MemberID) {
     guard self.role == .leader, let number = self.peerNumber(member) else { return }
-    self.peers[number].snapshotRefused(at: self.now)
+    self.peers[number].recordSnapshotRefusal()
   }
 
   mutating func installed(_ metadata: SnapshotMetadata, into effects: inout [Effect]) {

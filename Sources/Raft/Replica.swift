@@ -151,7 +151,6 @@ public struct Replica: Sendable {
     case .transferLeadership(let target): self.beginTransfer(to: target, into: &effects)
     case .snapshotSent(let member, let metadata): self.snapshotEnded(for: member, through: metadata.position.index)
     case .snapshotFailed(let member): self.snapshotEnded(for: member, through: nil)
-    case .snapshotRefused(let member): self.snapshotRefused(for: member)
     case .snapshotInstalled(let metadata): self.installed(metadata, into: &effects)
     case .compacted(let index): self.compacted(through: index, into: &effects)
     case .setWritable(let isWritable): self.setWritable(isWritable, into: &effects)

@@ -193,11 +193,9 @@ package struct ReplicationProgress: Hashable, Sendable {
     if index == nil { self.isProbeInFlight = true }
   }
 
-  /// The snapshot has failed because a disk is full.
-  package mutating func snapshotRefused(at now: Instant) {
-    guard self.state == .snapshot else { return }
-    self.refusedSnapshotCount += 1
-    self.endSnapshot(through: nil, at: now)
+  /// The snapshot is about to fail, because a disk is full.
+  package mutating func recordSnapshotRefusal() {
+    if self.state == .snapshot { self.refusedSnapshotCount += 1 }
   }
 
   private mutating func become(_ state: State, next: LogIndex, at now: Instant) {

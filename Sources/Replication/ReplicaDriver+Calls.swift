@@ -332,5 +332,8 @@ extension ReplicaDriver {
   }
 
   /// Reports that a transfer has failed because a disk is full.
-  package func snapshotRefused(for member: MemberID) { self.stepReplica([.snapshotRefused(to: member)]) }
+  package func snapshotRefused(for member: MemberID) {
+    self.state.withLock { $0.replica.recordSnapshotRefusal(for: member) }
+    self.stepReplica([.snapshotFailed(to: member)])
+  }
 }

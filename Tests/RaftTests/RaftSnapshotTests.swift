@@ -53,8 +53,8 @@ struct RaftSnapshotTests {
     for _ in 0..<100 where subject.replica.role == .leader {
       subject.hear(2, 5, .appendReply(.unwritable))
       for member: MemberID in [2, 3] { subject.hear(member, 5, .heartbeatReply(round: 1, isWritable: true)) }
-      if transfer == .refused { subject.step(.snapshotRefused(to: 3)) }
-      if transfer == .failed { subject.step(.snapshotFailed(to: 3)) }
+      if transfer == .refused { subject.replica.recordSnapshotRefusal(for: 3) }
+      if transfer != .running { subject.step(.snapshotFailed(to: 3)) }
       sent += subject.wake().sent
     }
     // A snapshot that is still on its way, or is retried after a broken connection, will end the wait.

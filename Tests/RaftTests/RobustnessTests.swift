@@ -149,8 +149,7 @@ struct RobustnessTests {
       let events: [Event] = [
         .wake, .persisted(WriteID(rawValue: number())), .propose(1, byteCount: 5), .propose(1, byteCount: .max),
         .read(1), .changeMembership(1, to: membership, expecting: index()), .transferLeadership(to: member()),
-        .snapshotSent(to: member(), metadata), .snapshotFailed(to: member()), .snapshotRefused(to: member()),
-        .snapshotInstalled(metadata),
+        .snapshotSent(to: member(), metadata), .snapshotFailed(to: member()), .snapshotInstalled(metadata),
         .compacted(through: index()), .setWritable(.random(using: &random)), .storageStalled(.random(using: &random)),
         .unreachable(member()), .ended(member()),
       ]
