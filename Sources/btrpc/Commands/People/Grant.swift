@@ -132,7 +132,8 @@ package struct Revoke: ClientCommand {
 
       With --parent, a directory is cut off from its parent directory: the key is no longer stored there, and the \
       processes of the directories above cannot read the directory. Another principal must have been granted the key \
-      first. To be able to join the directory again, also grant the key to a process of the parent directory first.
+      first. To be able to join the directory again, also grant the key to a process of the parent directory first. \
+      The former key still opens older data until you run 'btrpc rekey'.
 
       Only the owner of the file or of the root directory can do this.
 
