@@ -87,6 +87,7 @@ extension Replica {
     switch result {
     case .matched(let index):
       guard index <= self.log.lastIndex else { return self.violated(.matchBeyondLog, by: sender, into: &effects) }
+      if self.isOvertaken(index, byProbeOf: self.peers[number]) { return }
       if self.peers[number].logMatched(index, at: self.now) { self.advanceCommit(into: &effects) }
       guard let number = self.peerNumber(sender) else { return }
       // This may be the reply to an append from before the snapshot. So end the snapshot only if the logs overlap.
@@ -103,6 +104,13 @@ extension Replica {
     case .unwritable:
       self.peers[number].entriesRefused(at: self.now)
     }
+  }
+
+  /// Whether a reply confirms only dropped entries, while a probe asks about later ones. Such a reply can arrive after
+  /// a snapshot. If it ended the probe, the leader would go back to the dropped entries, and ask for another snapshot.
+  private func isOvertaken(_ matched: LogIndex, byProbeOf peer: ReplicationProgress) -> Bool {
+    let compacted = self.log.compactedThrough.index
+    return peer.state == .probe && peer.next > compacted && max(matched, peer.match) < compacted
   }
 
   mutating func unreachable(_ member: MemberID) {

@@ -26,6 +26,19 @@ struct RaftSnapshotTests {
       ])
   }
 
+  @Test("A late reply from before a snapshot does not cause another snapshot")
+  func lateReply() throws {
+    var subject = try Subject(log: commands(1, 2, 3))
+    subject.lead()
+    subject.step(.compacted(through: 3))
+    subject.hear(3, 5, .appendReply(.mismatched(after: 3, hint: .zero)))
+    subject.step(.snapshotSent(to: 3, try #require(subject.replica.snapshotMetadata(at: 4))))
+    #expect(subject.hear(3, 5, .appendReply(.matched(1))).isEmpty)
+    #expect(subject.replica.progress(of: 3)?.replication == .probing)
+    subject.hear(3, 5, .appendReply(.matched(4)))
+    #expect(subject.replica.progress(of: 3)?.replication == .replicating)
+  }
+
   @Test("A failed snapshot transfer is retried after a delay")
   func failure() throws {
     var subject = try Subject(log: commands(1, 2, 3))
