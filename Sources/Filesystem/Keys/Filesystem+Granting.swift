@@ -129,7 +129,7 @@ extension Filesystem {
   }
 
   /// Runs `change`, which replaces the key of a file, and makes sure that a task runs afterwards. The task is stored
-  /// first, so that it also runs if `change` fails after its commit, or if this process crashes.
+  /// first, so that it exists if `change` fails after its commit. The module's page names a remaining gap.
   ///
   /// - Returns: the result of `change`, and the task that will run.
   func withRekeyTask<Result>(
