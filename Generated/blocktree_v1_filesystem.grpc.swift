@@ -1152,8 +1152,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-        /// > that. Callers as for Grant.
+        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         ///
@@ -1899,8 +1899,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-        /// > that. Callers as for Grant.
+        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         ///
@@ -2648,8 +2648,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-        /// > that. Callers as for Grant.
+        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         ///
@@ -4666,8 +4666,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-        /// > that. Callers as for Grant.
+        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         ///
@@ -5881,8 +5881,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-        /// > that. Callers as for Grant.
+        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         ///
@@ -6958,8 +6958,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-    /// > that. Callers as for Grant.
+    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+    /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
     ///
@@ -8129,8 +8129,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-    /// > that. Callers as for Grant.
+    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+    /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
     ///

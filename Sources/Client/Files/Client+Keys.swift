@@ -79,6 +79,7 @@ extension Client {
 
   /// Isolates a directory: gives it a new key, and removes the key from its entry in the parent directory. From then on
   /// only principals with a readcap can read the directory. The processes that serve the directories above cannot.
+  /// The former key still opens older data until a rekey of the directory has finished.
   ///
   /// - Parameter isCutOff: false to put the key back, which only a process that has the key can do.
   @discardableResult

@@ -189,8 +189,8 @@ type FilesystemServiceClient interface {
 	// Revoke.
 	Rekey(ctx context.Context, in *RekeyRequest, opts ...grpc.CallOption) (*RekeyResponse, error)
 	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-	// principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-	// that. Callers as for Grant.
+	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	CutOff(ctx context.Context, in *CutOffRequest, opts ...grpc.CallOption) (*CutOffResponse, error)
@@ -802,8 +802,8 @@ type FilesystemServiceServer interface {
 	// Revoke.
 	Rekey(context.Context, *RekeyRequest) (*RekeyResponse, error)
 	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-	// principals with a readcap can read the directory. Processes that serve the directories above cannot. Can also undo
-	// that. Callers as for Grant.
+	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
+	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	CutOff(context.Context, *CutOffRequest) (*CutOffResponse, error)
