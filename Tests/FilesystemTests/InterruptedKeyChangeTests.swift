@@ -78,6 +78,27 @@ struct InterruptedKeyChangeTests {
     }
   }
 
+  @Test("A call that fails after its commit stores another task if the first one is gone")
+  func replacedTask() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      let directory = try await filesystem.makeDirectory("/docs").fileID
+      let before = try await filesystem.put("/docs/file", [1]).keyEpoch
+      let holder = TaskRecord.RevokedPrincipal(principal: bob, keyID: nil)
+      await #expect(throws: FilesystemError.sector(.notServing)) {
+        try await filesystem.withRekeyTask(for: directory, at: path("/docs"), .cluster) {
+          () async throws(FilesystemError) -> Void in
+          // A member that does not lead cannot keep the task from ending.
+          for task in filesystem.unfinishedTasks() { try await filesystem.cancel(task) }
+          try await filesystem.revokeReadcaps(holder, from: directory)
+          throw .sector(.notServing)
+        }
+      }
+      #expect(try filesystem.group.tasks().count == 1)
+      await filesystem.runWaitingTasks()
+      #expect(try await filesystem.info(at: "/docs/file").keyEpoch > before)
+    }
+  }
+
   @Test("A retry stores a task if the task of the first attempt is gone", arguments: [false, true])
   func retried(rejoins: Bool) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in

@@ -129,7 +129,7 @@ extension Filesystem {
   }
 
   /// Runs `change`, which replaces the key of a file, and makes sure that a task runs afterwards. The task is stored
-  /// first, so that it exists if `change` fails after its commit. The module's page names a remaining gap.
+  /// first, so that it exists if this process crashes. The module's page names a remaining gap.
   ///
   /// - Returns: the result of `change`, and the task that will run.
   func withRekeyTask<Result>(
@@ -137,15 +137,26 @@ extension Filesystem {
   ) async throws(FilesystemError) -> (Result, TaskProgress) {
     let task = try await self.beginTask(.rekey, path, file, for: reason)
     let result: Result
-    do {
+    do throws(FilesystemError) {
       task.hold()
       defer { task.releaseHold() }
       result = try await change()
+    } catch {
+      // The change may have been committed, even if the call was cancelled.
+      await Task { _ = try? await self.runAgainOrReplace(task, for: reason) }.value
+      throw error
     }
-    if self.member?.isLeading ?? false, task.requestAnotherRun() { return (result, task) }
+    return (result, try await self.runAgainOrReplace(task, for: reason))
+  }
+
+  /// Returns a task that will visit all files of a rekey task from now on: that task itself, or a new one.
+  private func runAgainOrReplace(
+    _ task: TaskProgress, for reason: TaskReason
+  ) async throws(FilesystemError) -> TaskProgress {
+    if self.member?.isLeading ?? false, task.requestAnotherRun() { return task }
     // A hold works only on the leader, so the task may have passed the file already.
     let next = reason.requester.map { TaskReason.revocationBy($0) } ?? reason
-    return (result, try await self.beginTask(.rekey, task.record.path, task.record.file, for: next))
+    return try await self.beginTask(.rekey, task.record.path, task.record.file, for: next)
   }
 
   /// Cuts a directory off by removing its key from the parent directory, or undoes that. Also replaces the key.
