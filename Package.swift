@@ -276,20 +276,25 @@ let package = Package(
       [
         "BlocktreeClient", "BlocktreeSchema", "TestSupport", "Transport", "Trust", .grpcCore, .nioCore, .nioPosix,
       ], path: "Tests/DaemonClusters", settings: directing),
+    // Clusters of whole nodes that run in the test's own process.
+    module(
+      "EmbeddedClusters",
+      ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .configuration, .logging],
+      path: "Tests/EmbeddedClusters", settings: directing),
     // Clusters of real processes with failures, as clients see them.
     .testTarget(
       name: "ClusterTests",
       dependencies: [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Filesystem", "Inodes", "Linearizability", "Node",
-        "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .configuration, .grpcCore, .logging,
+        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "Filesystem", "Inodes",
+        "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .grpcCore,
         .nioCore, .nioPosix, .protobuf,
       ], path: "Tests/Cluster", swiftSettings: testSettings),
-    // A table of the permissions for each call, tested in one domain of real processes.
+    // A table of the permissions for each call, tested in one domain of whole nodes.
     tests(
       "SecurityTests",
       [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Inodes", "Links", "Node", "TestSupport", "Transport",
-        "Trust", "btnode", "btrpc", .grpcCore, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "Inodes", "Links", "Node",
+        "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
     // A disk and an index in memory that can fail in every way.

@@ -81,7 +81,10 @@ package struct Node: Sendable {
     }
   }
 
-  func run(until end: StopOrRestartRequest, _ whenReady: @escaping @Sendable (ReadinessReport) -> Void) async throws {
+  /// Serves until `end` requests a stop, and then stops as after SIGTERM. Handles no signals.
+  package func run(
+    until end: StopOrRestartRequest, _ whenReady: @escaping @Sendable (ReadinessReport) -> Void
+  ) async throws {
     let listen = try LocalAddress.withChosenPort(self.configuration.listen)
     let run = ProcessRun(startedAt: WallClock.milliseconds())
     let wasReady = Atomic(false)

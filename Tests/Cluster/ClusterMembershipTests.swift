@@ -2,6 +2,7 @@
 
 import BlocktreeSchema
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import TestSupport
 import Testing

@@ -3,6 +3,7 @@
 import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import TestSupport
 import Testing

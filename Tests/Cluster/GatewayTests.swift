@@ -3,6 +3,7 @@
 import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
+import EmbeddedClusters
 import Filesystem
 import Foundation
 import Inodes

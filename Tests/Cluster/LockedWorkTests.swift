@@ -2,6 +2,7 @@
 
 import BlocktreeClient
 import DaemonClusters
+import EmbeddedClusters
 import TestSupport
 import Testing
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import Synchronization
 import TestSupport

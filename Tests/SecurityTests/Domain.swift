@@ -3,6 +3,7 @@
 import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import NIOPosix
 import Node
@@ -12,7 +13,7 @@ import Testing
 import Transport
 import Trust
 
-/// A domain of real processes, with a caller of each kind:
+/// A domain whose nodes run in the test's process, with a caller of each kind:
 ///
 /// ```
 /// /node1, and a gateway   the cluster of the root directory
@@ -47,7 +48,7 @@ final class Domain: Sendable {
     let key: SigningKey
   }
 
-  let cluster: DaemonCluster
+  let cluster: EmbeddedCluster
   let identities: [Party: Identity]
   /// Clients of the two owners. They use the filesystem service.
   let rootOwner: Client
@@ -66,7 +67,7 @@ final class Domain: Sendable {
   }
 
   private init(
-    _ cluster: DaemonCluster, _ people: People, rootOwner: Client, directoryOwner: Client, doors: [Door: Int]
+    _ cluster: EmbeddedCluster, _ people: People, rootOwner: Client, directoryOwner: Client, doors: [Door: Int]
   ) throws {
     self.cluster = cluster
     self.identities = people.identities
@@ -90,10 +91,10 @@ final class Domain: Sendable {
   ///
   /// - Parameter members: the number of processes in the root directory's cluster.
   static func with(members: Int = 1, _ body: () async throws -> Void) async throws {
-    try await DaemonCluster.with(members) { cluster in
+    try await EmbeddedCluster.with(members) { cluster in
       try await cluster.withClient { rootOwner in
         for path in ["/drop", "/safe", "/shop", "/site", "/vault"] { try await rootOwner.makeDirectory(path) }
-        let vault = try await cluster.add(1, to: "/vault", services: "sector")
+        let vault = try await cluster.add(1, to: "/vault", services: ["sector"])
         let neighbour = try #require(try await cluster.add(1, to: "/site").first)
         let gateway = try await cluster.addGateway()
         try await rootOwner.makeDirectory("/site/people")

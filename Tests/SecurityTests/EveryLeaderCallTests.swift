@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import DaemonClusters
+import EmbeddedClusters
 import Testing
 
 /// Makes the calls of ``Table`` with each member of a cluster as the leader in turn.

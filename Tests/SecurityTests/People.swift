@@ -2,6 +2,7 @@
 
 import BlocktreeClient
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import Node
 import TestSupport
@@ -15,7 +16,7 @@ struct People {
   let directoryOwner: Profile
   let removedCredential: [UInt8]
 
-  init(in cluster: DaemonCluster, gateway: Int, neighbour: Int, by owner: Client) async throws {
+  init(in cluster: EmbeddedCluster, gateway: Int, neighbour: Int, by owner: Client) async throws {
     let profile = try cluster.profile
     self.root = profile.root
     self.directoryOwner = try await cluster.addUser("/dora")
@@ -32,8 +33,8 @@ struct People {
     // This directory is closed later.
     _ = try await cluster.addUser("/safe/zoe")
     // Only the identities of these processes are needed: they never run.
-    for (caller, marks) in [(Party.process, "sector,filesystem"), (.store, "sector")] {
-      let process = try await cluster.enroll(services: marks)
+    for (caller, marks) in [(Party.process, ["sector", "filesystem"]), (.store, ["sector"])] {
+      let process = try await cluster.enroll(in: "/", services: marks)
       identities[caller] = try Self.identity(ofProcess: process, in: cluster)
     }
     self.removedCredential = try #require(try await owner.readCredential("/rex"))
@@ -49,8 +50,8 @@ struct People {
     return .init(path: "\(caller.credential.path)", chain: caller.credential.chain, key: caller.keys.signing)
   }
 
-  private static func identity(ofProcess member: Int, in cluster: DaemonCluster) throws -> Domain.Identity {
-    let directory = NodeDirectory(cluster.directory(member))
+  private static func identity(ofProcess member: Int, in cluster: EmbeddedCluster) throws -> Domain.Identity {
+    let directory = cluster.directory(member)
     let file = try CredentialFile(bytes: Array(Data(contentsOf: URL(filePath: directory.credential))))
     return .init(path: cluster.path(of: member), chain: file.chain, key: try KeyFile.load(from: directory.key).signing)
   }

@@ -34,7 +34,7 @@ struct TableCompletenessTests {
   }
 }
 
-/// Tests ``Table`` in a domain of real processes.
+/// Tests ``Table`` in a domain of whole nodes.
 @Suite("No call gives more than the filesystem service", .serialized, .domain, .timeLimit(.minutes(30)))
 struct TableTests {
   @Test("each caller gets what the table allows, by each way to make the call", arguments: TableCase.all)

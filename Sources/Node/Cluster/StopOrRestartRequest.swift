@@ -4,8 +4,8 @@ internal import ServiceLifecycle
 private import Synchronization
 
 /// Why the services of a node must end: to stop, or to restart with another store, certificate or cluster.
-final class StopOrRestartRequest: Sendable {
-  enum Reason: Sendable {
+package final class StopOrRestartRequest: Sendable {
+  package enum Reason: Sendable {
     /// The node was told to stop.
     case stop
     /// A newer store is ready to replace the present one.
@@ -31,6 +31,8 @@ final class StopOrRestartRequest: Sendable {
 
   private let state = Mutex(State())
 
+  package init() {}
+
   var reason: Reason? { self.state.withLock { $0.reason } }
 
   /// Whether the services should not restart with the present credential: no restart was requested, or there is a new
@@ -38,7 +40,7 @@ final class StopOrRestartRequest: Sendable {
   var mustNotReuseContext: Bool { [nil, .credentialRenewed].contains(self.reason) }
 
   /// Requests that the node's services end. The first reason counts, unless a later request stops the process.
-  func request(_ reason: Reason) {
+  package func request(_ reason: Reason) {
     let waiters = self.state.withLock { state in
       if state.reason == nil || reason == .stop { state.reason = reason }
       defer { state.waiters = [] }

@@ -3,6 +3,7 @@
 import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import Node
 import SwiftProtobuf
@@ -96,7 +97,7 @@ enum Clusters {
   static let recoverForged: Attempt = { try await Self.recover($0, signedBy: SigningKey()) }
 
   static let recover: Attempt = { visit in
-    let directory = NodeDirectory(visit.domain.cluster.directory(0))
+    let directory = visit.domain.cluster.directory(0)
     return try await Self.recover(visit, signedBy: try KeyFile.load(from: directory.rootKey).signing)
   }
 

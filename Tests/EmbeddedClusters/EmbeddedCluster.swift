@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import BlocktreeClient
-import DaemonClusters
+package import BlocktreeClient
+package import DaemonClusters
 import Foundation
+package import Node
 import Synchronization
 import TestSupport
 import Transport
 
-@testable import Node
-
 /// A domain for one test, whose nodes run in the test's own process. Clients call them over the loopback interface.
 ///
 /// Members have the same numbers and paths as in `DaemonCluster`, but cannot be killed, paused or cut off.
-final class EmbeddedCluster: LiveCluster {
+package final class EmbeddedCluster: LiveCluster {
   /// Always free, because each member has a loopback address of its own.
   private static let port: UInt16 = 7_777
 
@@ -43,7 +42,7 @@ final class EmbeddedCluster: LiveCluster {
   /// - Parameters:
   ///   - metrics: whether the members report metrics.
   ///   - settings: further settings of the members, by the names of their environment variables.
-  static func with(
+  package static func with(
     _ count: Int = 1, metrics: Bool = false, settings: [String: String] = [:],
     _ body: (EmbeddedCluster) async throws -> Void
   ) async throws {
@@ -68,24 +67,25 @@ final class EmbeddedCluster: LiveCluster {
 
   // MARK: Members
 
-  var members: [Int] { self.site("/") }
-  var profileDirectory: String { self.directory(0).profile }
+  package var members: [Int] { self.site("/") }
+  package var profileDirectory: String { self.directory(0).profile }
 
-  func site(_ directory: String) -> [Int] {
+  package func site(_ directory: String) -> [Int] {
     self.state.withLock { all in all.indices.filter { all[$0].home == directory } }
   }
 
-  func path(of member: Int) -> String { self.state.withLock { $0[member].path } }
-  func knownAddress(of member: Int) -> String? { "\(self.listenAddress(member))" }
-  func canAnswer(_ member: Int) -> Bool { self.state.withLock { $0[member].isRunning } }
+  package func path(of member: Int) -> String { self.state.withLock { $0[member].path } }
+  package func knownAddress(of member: Int) -> String? { "\(self.listenAddress(member))" }
+  package func canAnswer(_ member: Int) -> Bool { self.state.withLock { $0[member].isRunning } }
 
-  private func directory(_ member: Int) -> NodeDirectory { NodeDirectory("\(self.scratch.path)/node\(member + 1)") }
+  package func directory(_ member: Int) -> NodeDirectory { NodeDirectory("\(self.scratch.path)/node\(member + 1)") }
+
   private func listenAddress(_ member: Int) -> ListenAddress { self.state.withLock { $0[member].listen } }
 
   // MARK: Starting and stopping
 
   /// Starts a stopped node, and waits until it serves.
-  func start(_ member: Int) async throws {
+  package func start(_ member: Int) async throws {
     let environment = try self.environment(of: member, adding: self.settings, metrics: self.hasMetrics)
     let node = try await EmbeddedNode(self.directory(member), environment: environment)
     self.state.withLock { all in
@@ -102,7 +102,7 @@ final class EmbeddedCluster: LiveCluster {
   }
 
   /// Stops a node as SIGTERM does, if it runs.
-  func stop(_ member: Int) async {
+  package func stop(_ member: Int) async {
     let node = self.state.withLock { all in
       defer { all[member].isRunning = false }
       return all[member].isRunning ? all[member].node : nil
@@ -124,14 +124,14 @@ final class EmbeddedCluster: LiveCluster {
   }
 
   /// Creates the keys and the credential of another node. It does not run, and is not counted among the members.
-  func enroll(in directory: String, services: [String] = ["sector", "filesystem"]) async throws -> Int {
+  package func enroll(in directory: String, services: [String] = ["sector", "filesystem"]) async throws -> Int {
     let member = self.reserve(in: directory)
     try await self.certify(member, services: services, replaces: false)
     return member
   }
 
   /// Replaces the credential of a node by one with other services. The node uses it after its next start.
-  func changeServices(of member: Int, to services: [String]) async throws {
+  package func changeServices(of member: Int, to services: [String]) async throws {
     try await self.certify(member, services: services, replaces: true)
   }
 
@@ -147,22 +147,24 @@ final class EmbeddedCluster: LiveCluster {
   }
 
   /// Adds a member to a directory's cluster, and waits until it serves. It becomes a voter some time later.
-  func add(to directory: String = "/") async throws {
-    try await self.start(self.enroll(in: directory), in: directory)
+  package func add(to directory: String = "/", services: [String] = ["sector", "filesystem"]) async throws {
+    try await self.start(self.enroll(in: directory, services: services), in: directory)
   }
 
   /// Adds members to a directory's cluster, and waits until they vote.
   ///
   /// - Returns: all members of that cluster.
   @discardableResult
-  func add(_ count: Int, to directory: String) async throws -> [Int] {
-    for _ in 0..<count { try await self.add(to: directory) }
+  package func add(
+    _ count: Int, to directory: String, services: [String] = ["sector", "filesystem"]
+  ) async throws -> [Int] {
+    for _ in 0..<count { try await self.add(to: directory, services: services) }
     try await self.settle(directory)
     return self.site(directory)
   }
 
   /// Adds a node that stores nothing, and waits until it serves.
-  func addGateway(to directory: String = "/") async throws -> Int {
+  package func addGateway(to directory: String = "/") async throws -> Int {
     let member = try await self.enroll(in: directory, services: ["filesystem"])
     try await self.start(member)
     return member
@@ -171,7 +173,7 @@ final class EmbeddedCluster: LiveCluster {
   /// Adds a user.
   ///
   /// - Returns: the user's profile, with the addresses of the members of the root directory's cluster.
-  func addUser(_ path: String) async throws -> Profile {
+  package func addUser(_ path: String) async throws -> Profile {
     let directory = "\(self.scratch.path)/profile-\(UUID())"
     let request = try Profile.makeKeysAndRequest(at: directory)
     let package = try await self.withClient { try await $0.issueCredential(.user, at: path, request: request) }
@@ -180,7 +182,7 @@ final class EmbeddedCluster: LiveCluster {
   }
 
   /// Removes the credential of a member, and waits until the other members go on without it. The node keeps running.
-  func revoke(_ member: Int) async throws {
+  package func revoke(_ member: Int) async throws {
     guard let home = self.state.withLock({ $0[member].home }) else { throw TestError("\(member) is not a member") }
     try await self.withClient { try await $0.removeCredential(self.path(of: member)) }
     self.state.withLock { $0[member].home = nil }
@@ -188,7 +190,7 @@ final class EmbeddedCluster: LiveCluster {
   }
 
   /// Revokes a member, and then stops it.
-  func remove(_ member: Int) async throws {
+  package func remove(_ member: Int) async throws {
     try await self.revoke(member)
     await self.stop(member)
   }

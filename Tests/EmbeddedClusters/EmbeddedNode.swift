@@ -3,11 +3,10 @@
 import Configuration
 import Foundation
 import Logging
+import Node
 import Synchronization
 import TestSupport
 import Testing
-
-@testable import Node
 
 /// A node that runs in the test's own process, as it would in `btnode run`.
 struct EmbeddedNode: Sendable {
@@ -42,15 +41,11 @@ struct EmbeddedNode: Sendable {
   /// creation, or of an earlier run, can outlast its `close`.
   private static func waitUntilUnlocked(_ directory: NodeDirectory) async throws {
     try await eventually("\(directory.path) is not locked") {
-      do throws(NodeError) {
-        let lock = try OwnerOnlyFiles.lock(directory: directory.path)
-        flock(lock, LOCK_UN)
-        close(lock)
-        return true
-      } catch {
-        guard case .inUse = error else { throw error }
-        return false
-      }
+      let lock = open(directory.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+      guard lock >= 0 else { throw TestError("cannot open \(directory.path): errno \(errno)") }
+      defer { close(lock) }
+      // Unlock before closing, because such a program can share this descriptor, too.
+      return flock(lock, LOCK_EX | LOCK_NB) == 0 && flock(lock, LOCK_UN) == 0
     }
   }
 
