@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-package import DaemonClusters
+import DaemonClusters
 import Foundation
 package import Node
 import Synchronization
