@@ -102,9 +102,12 @@ extension Filesystem {
       let present = try await edit.entry(name, in: parent)
       guard present == nil || !mustBeNew else { throw .alreadyExists }
       let about: FileID
-      if refusesFormerPath, let former = member.credentials.formerPerson(at: path),
-        former.keyID != verified.credential.keyID,
-        verified.credential.kind == .user
+      var unrecorded: FormerCredential?
+      do throws(SectorError) { if present == nil { unrecorded = try member.announcedRemoval(at: path) } } catch {
+        throw .sector(error)
+      }
+      if refusesFormerPath, let former = unrecorded ?? member.credentials.formerPerson(at: path), former.kind == .user,
+        former.keyID != verified.credential.keyID, verified.credential.kind == .user
       {
         throw .formerPrincipal(removed: former.removedAtNanoseconds)
       }
@@ -112,7 +115,8 @@ extension Filesystem {
         about = present.fileID
         try await edit.replaceCredential(present, by: file)
       } else {
-        if let refused = member.credentials.highestRefusedSerial(at: path), file.claims.serial <= refused {
+        let refused = [member.credentials.highestRefusedSerial(at: path), unrecorded?.serial].compactMap(\.self).max()
+        if let refused, file.claims.serial <= refused {
           throw .sector(.credentialOutdated(path, refused: refused))
         }
         about = fileID

@@ -4,7 +4,7 @@ internal import Inodes
 internal import Replication
 internal import SectorStore
 internal import Synchronization
-internal import Trust
+package import Trust
 
 // A removed credential stays removed. The cluster that stores a credential file records its removal in the same log
 // entry. This is necessary because many clients and processes have valid copies of the file.
@@ -141,11 +141,58 @@ extension SectorCluster {
 
   // MARK: Former credentials of other clusters
 
+  /// Prefix of facts that announce removals. The path's digest and the serial follow.
+  private static let announcedRemovalFactPrefix = "credential-leaving."
+
+  private static func announcedRemovalFactPrefix(of path: TreePath) -> String {
+    self.announcedRemovalFactPrefix + "\(Digest32(sha256: path.bytes))."
+  }
+
+  /// Announces that a credential whose file another cluster stores is about to be removed or replaced. The removal and
+  /// its record here cannot be one commit, and this process may crash between them. The credential
+  /// stays valid, because the removal may fail. Durable on return. This member must lead.
+  package func announceRemoval(of former: FormerCredential) async throws(SectorError) {
+    try await self.requireLeadingTerm()
+    if let known = try self.announcedRemoval(at: former.path), known.serial >= former.serial { return }
+    let key = Self.announcedRemovalFactPrefix(of: former.path) + "\(former.serial)"
+    _ = try await self.set(.init(key: key, value: former.bytes))
+    try await self.dropAnnouncedRemovals(at: former.path) { $0 < former.serial }
+  }
+
+  /// The latest credential at a path whose removal was announced but not recorded. If the path has no file, that
+  /// credential was removed.
+  package func announcedRemoval(at path: TreePath) throws(SectorError) -> FormerCredential? {
+    guard let latest = try self.announcedRemovals(at: path).values.max(by: { $0.serial < $1.serial }) else {
+      return nil
+    }
+    if let recorded = self.credentials.former(path), recorded.serial >= latest.serial { return nil }
+    return latest
+  }
+
+  private func announcedRemovals(at path: TreePath) throws(SectorError) -> [String: FormerCredential] {
+    do throws(StoreError) {
+      return try self.store.facts(prefix: Self.announcedRemovalFactPrefix(of: path)).compactMapValues {
+        try? FormerCredential(bytes: $0)
+      }
+    } catch {
+      throw self.error(error)
+    }
+  }
+
+  private func dropAnnouncedRemovals(at path: TreePath, withSerial matches: (UInt64) -> Bool) async throws(SectorError)
+  {
+    for key in try self.announcedRemovals(at: path).filter({ matches($0.value.serial) }).keys.sorted() {
+      _ = try await self.set(.init(key: key, value: []))
+    }
+  }
+
   /// Records a former credential whose file another cluster stores. Files that existed in a directory before its
   /// delegation may be removed there and recreated here. Durable on return. This member must lead.
   package func remember(_ former: FormerCredential) async throws(SectorError) {
-    guard self.credentials.former(former.path).map({ $0.serial < former.serial }) ?? true else { return }
-    try await self.remember(one: former)
+    if self.credentials.former(former.path).map({ $0.serial < former.serial }) ?? true {
+      try await self.remember(one: former)
+    }
+    try await self.dropAnnouncedRemovals(at: former.path) { $0 <= former.serial }
   }
 
   /// Records former credentials that the store may lack, because it was replaced by an older one. Durable on return.

@@ -222,6 +222,53 @@ struct FormerPrincipalTests {
       await #expect(throws: FilesystemError.sector(.credentialOutdated(path("/site/old/bob"), refused: 7))) {
         try await below.add(bob)
       }
+      #expect(try site.site.announcedRemoval(at: path("/site/old/bob")) == nil)
+    }
+  }
+
+  @Test("A credential stays refused if the cluster above has removed it, but its answer was lost")
+  func lostAnswer() async throws {
+    try await DelegatedSite.with(before: { try await $0.makeDirectory("/site/old") }) { site in
+      let bob = try site.domain.principal(.user, "/site/old/bob", serial: 7)
+      try await site.siteFilesystem.add(bob)
+      site.rootGate.loseAnswers()
+      await #expect(throws: FilesystemError.self) { try await site.siteFilesystem.remove("/site/old/bob") }
+      site.rootGate.open()
+      #expect(site.root.credentials.entry(path("/site/old/bob")) == nil)
+
+      let next = try await site.anotherSiteFilesystem()
+      try await next.remove("/site/old")
+      try await next.makeDirectory("/site/old")
+      await #expect(throws: FilesystemError.sector(.credentialOutdated(path("/site/old/bob"), refused: 7))) {
+        try await next.add(bob)
+      }
+      let new = try site.domain.principal(.user, "/site/old/bob", serial: 8)
+      await #expect {
+        try await next.addCredential(new.file.bytes, next.asOwner, refusesFormerPath: true)
+      } throws: {
+        if case FilesystemError.formerPrincipal = $0 { true } else { false }
+      }
+      try await next.add(new)
+      #expect(site.site.credentials.entry(path("/site/old/bob"))?.credential.claims.serial == 8)
+    }
+  }
+
+  @Test("A refused removal of a credential that the cluster above stores changes nothing for its holder")
+  func refusedRemovalAbove() async throws {
+    try await DelegatedSite.with(before: { try await $0.makeDirectory("/site/old") }) { site in
+      let (below, keys, bob) = (site.siteFilesystem, PrincipalKeys(), path("/site/old/bob"))
+      for serial: UInt64 in [7, 8, 9] {
+        try await below.add(site.domain.principal(.user, "/site/old/bob", keys: keys, serial: serial))
+        await #expect(throws: FilesystemError.permissionDenied) {
+          try await below.remove(bob, expecting: .file, OperationContext(caller: .principal(path("/eve"))))
+        }
+        #expect(site.root.credentials.entry(bob)?.credential.claims.serial == serial)
+        #expect(site.site.credentials.former(bob) == nil)
+      }
+      // Refused removals do not fill the store.
+      #expect(try site.site.store.facts(prefix: "credential-leaving.").count == 1)
+      try await below.remove("/site/old/bob")
+      #expect(try site.site.store.facts(prefix: "credential-leaving.").isEmpty)
     }
   }
 }

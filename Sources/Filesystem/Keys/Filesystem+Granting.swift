@@ -245,8 +245,18 @@ extension Filesystem {
     by successor: AgreementPublicKey? = nil, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
     let member = try await self.requireMember()
-    // Only the leader can record the removal of a file that another cluster stores; see below.
-    if directory.fileID.generation != member.generation { try await self.requireLeading() }
+    // The cluster that stores the file records its removal. This cluster must do so, too, because it may store the next
+    // credential for this path. Only the leader can.
+    var former: FormerCredential?
+    if directory.fileID.generation != member.generation {
+      try await self.requireLeading()
+      former = file.map { FormerCredential($0, removed: self.now(), isReplaced: isReplaced, verifier: member.verifier) }
+    }
+    if let former {
+      do { try await member.announceRemoval(of: former) } catch {
+        throw FilesystemError(error, sectorSize: member.sectorSize)
+      }
+    }
     let keyID = file.map { Digest32(sha256: $0.claims.agreementKey.x963Representation) }
     let holder = TaskRecord.RevokedPrincipal(principal: principal, keyID: keyID, successor: successor)
     // Store the task first, so that it survives a crash, but do not run it until the file is removed. After a crash,
@@ -265,12 +275,8 @@ extension Filesystem {
       throw error
     }
     task.resume()
-    if let file, directory.fileID.generation != member.generation {
-      // The cluster that stores the file records its removal. This cluster must do so, too, because it may store the
-      // next credential for this path.
-      let former = FormerCredential(file, removed: self.now(), isReplaced: isReplaced, verifier: member.verifier)
-      try? await member.remember(former)
-    }
+    // If this fails, the announcement keeps the credential from returning.
+    if let former { try? await member.remember(former) }
     guard let record = try? await self.newestRecord(directory.fileID),
       record.attributes.part.readcaps.contains(where: holder.has)
     else { return }
