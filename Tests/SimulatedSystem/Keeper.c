@@ -231,8 +231,11 @@ static void answer_request(void) {
     case KILL: {
       struct process *process = &WORLD->processes[head.process];
       int status = ends[head.process].status;
-      kernel(SYS_kill, process->kernel_id, SIGKILL);
-      if (!ends[head.process].is_gone) waitpid(process->kernel_id, &status, 0);
+      // The id of a process that is gone may belong to another program by now.
+      if (!ends[head.process].is_gone) {
+        kernel(SYS_kill, process->kernel_id, SIGKILL);
+        waitpid(process->kernel_id, &status, 0);
+      }
       ends[head.process].is_gone = true;
       end_process(process, status);
       WORLD->answer = 0;
