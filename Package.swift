@@ -236,9 +236,9 @@ let package = Package(
     tests(
       "NodeTests",
       [
-        "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Node", "Relay", "SectorStore",
-        "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust", "btnode", .configuration,
-        .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
+        "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
+        "btnode", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
     .executableTarget(
       name: "btrpc",
@@ -264,9 +264,8 @@ let package = Package(
     .testTarget(
       name: "InteropTests",
       dependencies: [
-        "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "TestSupport", "Trust", "btbench", "btnode", "btrpc",
-        "greeter",
-        .protobuf,
+        "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "TestSupport",
+        "Trust", "btbench", "btnode", "btrpc", "greeter", .protobuf,
       ],
       path: "Tests/Interop", exclude: ["README.md", "c", "cpp", "go", "python"],
       swiftSettings: testSettings),

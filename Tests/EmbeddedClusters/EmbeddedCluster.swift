@@ -80,6 +80,9 @@ package final class EmbeddedCluster: LiveCluster {
 
   package func directory(_ member: Int) -> NodeDirectory { NodeDirectory("\(self.scratch.path)/node\(member + 1)") }
 
+  /// The log of a member's latest run.
+  package func logText(of member: Int) -> String { self.state.withLock { $0[member].node }?.logText ?? "" }
+
   private func listenAddress(_ member: Int) -> ListenAddress { self.state.withLock { $0[member].listen } }
 
   // MARK: Starting and stopping

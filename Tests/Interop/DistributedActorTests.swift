@@ -2,7 +2,9 @@
 
 import BlocktreeActors
 import BlocktreeClient
+import DaemonClusters
 import Distributed
+import EmbeddedClusters
 import Foundation
 import TestSupport
 import Testing
@@ -48,31 +50,29 @@ distributed actor Desk {
   distributed func wait() async throws { try await Task.sleep(for: .seconds(30)) }
 }
 
-@Suite("Distributed actors", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("Distributed actors", .timeLimit(.minutes(15)), .timed)
 struct DistributedActorTests {
-  private let scene: Scene
-
-  init() throws { self.scene = try Scene.current }
-
   /// Hosts a desk and a listener, and calls `body` with the host's actor system, another program's system, and the
   /// listener.
   private func hosting(
     _ body: (BlocktreeActorSystem, BlocktreeActorSystem, Listener) async throws -> Void
   ) async throws {
-    try await withClient(self.scene.owner) { host in
-      try await withClient(self.scene.owner) { caller in
-        let near = BlocktreeActorSystem(host, errors: [Desk.Refusal.self])
-        let far = BlocktreeActorSystem(caller, patience: .seconds(60), errors: [Desk.Refusal.self])
-        let listener = Listener(actorSystem: near)
-        let (attached, attach) = AsyncStream.makeStream(of: String.self)
-        try await withThrowingTaskGroup(of: Void.self) { group in
-          group.addTask {
-            try await near.host(Desk(actorSystem: near), as: "desk", in: "/") { attach.yield($0.process) }
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { host in
+        try await cluster.withClient { caller in
+          let near = BlocktreeActorSystem(host, errors: [Desk.Refusal.self])
+          let far = BlocktreeActorSystem(caller, patience: .seconds(60), errors: [Desk.Refusal.self])
+          let listener = Listener(actorSystem: near)
+          let (attached, attach) = AsyncStream.makeStream(of: String.self)
+          try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask {
+              try await near.host(Desk(actorSystem: near), as: "desk", in: "/") { attach.yield($0.process) }
+            }
+            group.addTask { try await near.host(listener, as: "listener", in: "/") { attach.yield($0.process) } }
+            defer { group.cancelAll() }
+            for await path in attached.prefix(2) { #expect(path == "/node1") }
+            try await body(near, far, listener)
           }
-          group.addTask { try await near.host(listener, as: "listener", in: "/") { attach.yield($0.process) } }
-          defer { group.cancelAll() }
-          for await path in attached.prefix(2) { #expect(path == "/node1") }
-          try await body(near, far, listener)
         }
       }
     }
@@ -141,15 +141,19 @@ struct DistributedActorTests {
 
   @Test("the example of a small program with distributed actors works")
   func example() async throws {
-    let greeter = try Program.path(of: "greeter")
-    let scratch = try Scratch()
-    let shell = Shell(directory: scratch.path, profile: "\(self.scene.directory)/node/profile")
-    try await shell.succeed(
-      """
-      '\(greeter)' '\(self.scene.directory)/node/profile' serve / > log 2>&1 &
-      until grep -qs 'hosting at /node1' log; do sleep 0.1; done
-      test "$('\(greeter)' '\(self.scene.directory)/node/profile' greet / Ann)" = 'Hello, Ann! You are number 1.'
-      test "$('\(greeter)' '\(self.scene.directory)/alice' greet / Ben)" = 'Hello, Ben! You are number 2.'
-      """)
+    try await EmbeddedCluster.with { cluster in
+      let greeter = try Program.path(of: "greeter")
+      let scratch = try Scratch()
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      try await shell.succeed(
+        """
+        btrpc user add /alice --create-profile alice
+        '\(greeter)' '\(cluster.profileDirectory)' serve / > log 2>&1 &
+        until grep -qs 'hosting at /node1' log; do sleep 0.1; done
+        test "$('\(greeter)' '\(cluster.profileDirectory)' greet / Ann)" = 'Hello, Ann! You are number 1.'
+        test "$('\(greeter)' alice greet / Ben)" = 'Hello, Ben! You are number 2.'
+        """)
+      withExtendedLifetime(scratch) {}
+    }
   }
 }

@@ -2,6 +2,7 @@
 
 import BlocktreeClient
 import BlocktreeSchema
+import EmbeddedClusters
 import Foundation
 import GRPCCore
 import Glibc
@@ -20,7 +21,7 @@ struct MetricsTests {
   @Test("The metrics describe the node, its store, its cluster, its connections and its calls")
   func scrape() async throws {
     let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"])
+    let process = try await node.start(environment: Endpoint.settings)
     let endpoint = try await Endpoint(of: node)
     try await withClient(node.profile) { client in
       _ = try await client.write([1, 2, 3], to: "/secret-name")
@@ -123,55 +124,54 @@ struct MetricsTests {
 
   @Test("Only small GET requests for one path are answered")
   func requests() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"])
-    let endpoint = try await Endpoint(of: node)
-    func status(_ request: String) async throws -> String {
-      var answer = ""
-      // A connection without an answer after ten seconds is closed, which happens on a busy machine.
-      try await eventually("something is answered") {
-        answer = try await endpoint.exchange(request)
-        return !answer.isEmpty
+    try await EmbeddedCluster.with(settings: Endpoint.settings) { cluster in
+      let endpoint = try await Endpoint(of: cluster)
+      func status(_ request: String) async throws -> String {
+        var answer = ""
+        // A connection without an answer after ten seconds is closed, which happens on a busy machine.
+        try await eventually("something is answered") {
+          answer = try await endpoint.exchange(request)
+          return !answer.isEmpty
+        }
+        return String(answer.prefix { $0 != "\r\n" })
       }
-      return String(answer.prefix { $0 != "\r\n" })
+      let end = "HTTP/1.1\r\nhost: x\r\n\r\n"
+      #expect(try await status("GET /metrics \(end)") == "HTTP/1.1 200 OK")
+      #expect(try await status("GET /metrics?name=x \(end)") == "HTTP/1.1 200 OK")
+      #expect(try await status("GET /metrics HTTP/1.0\r\n\r\n") == "HTTP/1.1 200 OK")
+      #expect(try await status("GET / \(end)") == "HTTP/1.1 404 Not Found")
+      #expect(try await status("GET /metrics/x \(end)") == "HTTP/1.1 404 Not Found")
+      #expect(try await status("HEAD /metrics \(end)").hasPrefix("HTTP/1.1 405"))
+      #expect(try await endpoint.exchange("DELETE /metrics \(end)").contains("\r\nallow: GET\r\n"))
+      #expect(
+        try await status("POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 5\r\n\r\nhello").hasPrefix(
+          "HTTP/1.1 413"))
+      #expect(try await status("nonsense\r\n\r\n").hasPrefix("HTTP/1.1 400"))
+      // Each connection serves one request.
+      let twice = try await endpoint.exchange("GET / \(end)GET / \(end)")
+      #expect(twice.split(separator: "HTTP/1.1 404").count == 1)
+      // Oversized requests are refused, whichever part is too long.
+      let long = String(repeating: "x", count: 20_000)
+      #expect(!(try await endpoint.exchange("GET /\(long) \(end)").contains("200")))
+      let tooLong = try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\nlong: \(long)\r\n\r\n")
+      #expect(!tooLong.contains("200"))
+      #expect(try await status("GET /metrics \(end)") == "HTTP/1.1 200 OK")
     }
-    let end = "HTTP/1.1\r\nhost: x\r\n\r\n"
-    #expect(try await status("GET /metrics \(end)") == "HTTP/1.1 200 OK")
-    #expect(try await status("GET /metrics?name=x \(end)") == "HTTP/1.1 200 OK")
-    #expect(try await status("GET /metrics HTTP/1.0\r\n\r\n") == "HTTP/1.1 200 OK")
-    #expect(try await status("GET / \(end)") == "HTTP/1.1 404 Not Found")
-    #expect(try await status("GET /metrics/x \(end)") == "HTTP/1.1 404 Not Found")
-    #expect(try await status("HEAD /metrics \(end)").hasPrefix("HTTP/1.1 405"))
-    #expect(try await endpoint.exchange("DELETE /metrics \(end)").contains("\r\nallow: GET\r\n"))
-    #expect(
-      try await status("POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 5\r\n\r\nhello").hasPrefix("HTTP/1.1 413"))
-    #expect(try await status("nonsense\r\n\r\n").hasPrefix("HTTP/1.1 400"))
-    // Each connection serves one request.
-    let twice = try await endpoint.exchange("GET / \(end)GET / \(end)")
-    #expect(twice.split(separator: "HTTP/1.1 404").count == 1)
-    // Oversized requests are refused, whichever part is too long.
-    let long = String(repeating: "x", count: 20_000)
-    #expect(!(try await endpoint.exchange("GET /\(long) \(end)").contains("200")))
-    let tooLong = try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\nlong: \(long)\r\n\r\n")
-    #expect(!tooLong.contains("200"))
-    #expect(try await status("GET /metrics \(end)") == "HTTP/1.1 200 OK")
-    #expect(process.isRunning)
   }
 
   @Test("Connections beyond the limit are refused until others have closed")
   func connections() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"])
-    let endpoint = try await Endpoint(of: node)
-    var idle: [any Channel] = []
-    for _ in 0..<MetricsEndpoint.Limits.connectionsMax { idle.append(try await endpoint.connect()) }
-    // Once the other connections have been accepted. They are closed a while later in any case.
-    try await eventually { try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").isEmpty }
-    for channel in idle { try? await channel.close() }
-    try await eventually {
-      try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").hasPrefix("HTTP/1.1 200")
+    try await EmbeddedCluster.with(settings: Endpoint.settings) { cluster in
+      let endpoint = try await Endpoint(of: cluster)
+      var idle: [any Channel] = []
+      for _ in 0..<MetricsEndpoint.Limits.connectionsMax { idle.append(try await endpoint.connect()) }
+      // Once the other connections have been accepted. They are closed a while later in any case.
+      try await eventually { try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").isEmpty }
+      for channel in idle { try? await channel.close() }
+      try await eventually {
+        try await endpoint.exchange("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").hasPrefix("HTTP/1.1 200")
+      }
     }
-    #expect(process.isRunning)
   }
 
   /// The metrics endpoint of a node.
@@ -182,12 +182,18 @@ struct MetricsTests {
       let values: [String: Double]
     }
 
+    /// The settings with which a node serves its metrics on a free port.
+    static let settings = ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"]
+
     let port: Int
 
-    init(of node: NodeUnderTest) async throws {
+    init(of node: NodeUnderTest) async throws { try await self.init { node.logText } }
+    init(of cluster: EmbeddedCluster) async throws { try await self.init { cluster.logText(of: 0) } }
+
+    private init(log: () -> String) async throws {
       var port: Int?
       try await eventually {
-        port = node.logText.firstMatch(of: #/serving metrics.*127\.0\.0\.1:(\d+)/#).flatMap { Int($0.1) }
+        port = log().firstMatch(of: #/serving metrics.*127\.0\.0\.1:(\d+)/#).flatMap { Int($0.1) }
         return port != nil
       }
       self.port = try #require(port)

@@ -14,7 +14,7 @@ struct MonitoringFilesTests {
   @Test("Alerts and dashboard use only metrics that exist")
   func metrics() async throws {
     let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"])
+    let process = try await node.start(environment: MetricsTests.Endpoint.settings)
     let endpoint = try await MetricsTests.Endpoint(of: node)
     var known: Set<String> = []
     try await withClient(node.profile) { client in

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import Glibc
 import Node
@@ -172,22 +174,21 @@ struct NodeDirectoryTests {
 
   @Test("The first process can renew its credential, too, and then uses the new one")
   func renewal() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start()
-    let enrollment = Enrollment(NodeDirectory(node.directory))
-    let request = try await enrollment.makeCredentialRequest(listen: nil, advertise: nil)
-    let package = try await withClient(node.profile) { client in
-      try await client.issueCredential(
-        .process(services: ["sector", "filesystem"]), at: "/node1", request: request, lifetime: .seconds(7_200),
-        replaces: true)
+    try await EmbeddedCluster.with { cluster in
+      let enrollment = Enrollment(cluster.directory(0))
+      let request = try await enrollment.makeCredentialRequest(listen: nil, advertise: nil)
+      let package = try await cluster.withClient { client in
+        try await client.issueCredential(
+          .process(services: ["sector", "filesystem"]), at: "/node1", request: request, lifetime: .seconds(7_200),
+          replaces: true)
+      }
+      _ = try enrollment.join(package)
+      await cluster.stop(0)
+      try await cluster.start(0)
+      try await cluster.withClient { client in
+        try await client.write([1, 2, 3], to: "/after")
+        #expect(try await client.readAll("/after").bytes == [1, 2, 3])
+      }
     }
-    _ = try enrollment.join(package)
-    try await process.stop()
-    let next = try await node.start()
-    try await withClient(node.profile) { client in
-      try await client.write([1, 2, 3], to: "/after")
-      #expect(try await client.readAll("/after").bytes == [1, 2, 3])
-    }
-    #expect(next.isRunning)
   }
 }

@@ -14,17 +14,6 @@ import Trust
 
 @Suite("A node's process", .timeLimit(.minutes(15)), .timed)
 struct ProcessTests {
-  @Test("A backup is complete although its caller does not ask for progress")
-  func backupWithoutProgress() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start()
-    let path = "\(node.scratch.path)/backup"
-    let summary = try await withClient(node.profile) { client in try await client.cluster.backup(toFile: path) }
-    #expect(summary.recordCount > 0)
-    #expect(try await ClusterClient.verifyBackup(path).itemCount == summary.itemCount)
-    try await process.stop()
-  }
-
   @Test("The process reports when it is ready, serves, and ends with status 0 on SIGTERM")
   func startAndStop() async throws {
     let node = try await NodeUnderTest.initialized()

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import DaemonClusters
+import EmbeddedClusters
 import TestSupport
 import Testing
 
 @Suite("The requests that clients send to a node", .timeLimit(.minutes(15)), .timed)
 struct RequestCountTests {
-  private static let environment = ["BLOCKTREE_METRICS_LISTEN": "127.0.0.1:0"]
-
   /// Waits until the node has counted exactly these calls of the filesystem service, by method.
   private func expectCalls(_ expected: [String: Int], at endpoint: MetricsTests.Endpoint) async throws {
     let prefix = #"blocktree_calls_total{method="blocktree.v1.FilesystemService/"#
@@ -25,42 +25,40 @@ struct RequestCountTests {
 
   @Test("btrpc put sends a small file without examining the destination")
   func smallPut() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: Self.environment)
-    let endpoint = try await MetricsTests.Endpoint(of: node)
-    let scratch = try Scratch()
-    let bash = Shell(directory: scratch.path, profile: "\(node.directory)/profile")
-    try await bash.succeed("echo plan > plan; chmod 644 plan; btrpc put plan /plan")
-    try await self.expectCalls(["OpenSession": 1, "Write": 1], at: endpoint)
-    try await bash.succeed("btrpc mkdir /a; btrpc put plan /a/")
-    try await self.expectCalls(["OpenSession": 3, "MakeDirectory": 1, "Write": 2], at: endpoint)
-    // Without a final slash, the first write finds the directory.
-    try await bash.succeed("btrpc mkdir /b; btrpc put plan /b")
-    try await self.expectCalls(["OpenSession": 5, "MakeDirectory": 2, "Write": 4], at: endpoint)
-    try await bash.succeed(
-      """
-      for path in /plan /a/plan /b/plan; do btrpc cat $path | cmp - plan; done
-      btrpc put --json plan / > json
-      grep --quiet '"/plan"' json
-      (! btrpc put plan /plan/ 2> error)
-      grep --quiet '/plan: this is not a directory' error
-      (! btrpc put plan /missing/plan 2> error)
-      grep --quiet '/missing/plan: its parent directory does not exist' error
-      """)
-    withExtendedLifetime(scratch) {}
-    #expect(process.isRunning)
+    try await EmbeddedCluster.with(settings: MetricsTests.Endpoint.settings) { cluster in
+      let endpoint = try await MetricsTests.Endpoint(of: cluster)
+      let scratch = try Scratch()
+      let bash = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      try await bash.succeed("echo plan > plan; chmod 644 plan; btrpc put plan /plan")
+      try await self.expectCalls(["OpenSession": 1, "Write": 1], at: endpoint)
+      try await bash.succeed("btrpc mkdir /a; btrpc put plan /a/")
+      try await self.expectCalls(["OpenSession": 3, "MakeDirectory": 1, "Write": 2], at: endpoint)
+      // Without a final slash, the first write finds the directory.
+      try await bash.succeed("btrpc mkdir /b; btrpc put plan /b")
+      try await self.expectCalls(["OpenSession": 5, "MakeDirectory": 2, "Write": 4], at: endpoint)
+      try await bash.succeed(
+        """
+        for path in /plan /a/plan /b/plan; do btrpc cat $path | cmp - plan; done
+        btrpc put --json plan / > json
+        grep --quiet '"/plan"' json
+        (! btrpc put plan /plan/ 2> error)
+        grep --quiet '/plan: this is not a directory' error
+        (! btrpc put plan /missing/plan 2> error)
+        grep --quiet '/missing/plan: its parent directory does not exist' error
+        """)
+      withExtendedLifetime(scratch) {}
+    }
   }
 
   @Test("A client learns without a trial write that a node supports conditional writes")
   func conditionalWrite() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start(environment: Self.environment)
-    let endpoint = try await MetricsTests.Endpoint(of: node)
-    try await withClient(node.profile) { client in
-      let file = try await client.write([1], to: "/file")
-      #expect(await client.supportsConditionalWrite(to: "/file", over: file.id))
+    try await EmbeddedCluster.with(settings: MetricsTests.Endpoint.settings) { cluster in
+      let endpoint = try await MetricsTests.Endpoint(of: cluster)
+      try await cluster.withClient { client in
+        let file = try await client.write([1], to: "/file")
+        #expect(await client.supportsConditionalWrite(to: "/file", over: file.id))
+      }
+      try await self.expectCalls(["OpenSession": 1, "Write": 1, "StatFilesystem": 1], at: endpoint)
     }
-    try await self.expectCalls(["OpenSession": 1, "Write": 1, "StatFilesystem": 1], at: endpoint)
-    #expect(process.isRunning)
   }
 }

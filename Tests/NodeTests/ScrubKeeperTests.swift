@@ -2,6 +2,8 @@
 
 import BlocktreeClient
 import BlocktreeSchema
+import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import Glibc
 import Node
@@ -12,51 +14,49 @@ import Testing
 struct ScrubKeeperTests {
   @Test("The whole store is checked, the result survives a restart, and lost data is named")
   func passes() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start()
-    let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-    let id = try await withClient(node.profile) { client in try await client.write(bytes, to: "/file").id }
-    let whole = try await self.scrub(node)
-    #expect(whole.last.number == 1 && whole.last.found == 0 && whole.damages.isEmpty && !whole.hasRunning)
-    #expect(whole.last.verifiedBytes > UInt64(bytes.count) && whole.last.endTime >= whole.last.startTime)
-    try await process.stop()
+    try await EmbeddedCluster.with { cluster in
+      let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
+      let id = try await cluster.withClient { client in try await client.write(bytes, to: "/file").id }
+      let whole = try await self.scrub(cluster)
+      #expect(whole.last.number == 1 && whole.last.found == 0 && whole.damages.isEmpty && !whole.hasRunning)
+      #expect(whole.last.verifiedBytes > UInt64(bytes.count) && whole.last.endTime >= whole.last.startTime)
+      await cluster.stop(0)
 
-    #expect(try self.damageSectors(of: node) > 0)
-    let next = try await node.start()
-    #expect(try await self.status(node).scrub == whole)
-    let damaged = try await self.scrub(node)
-    #expect(damaged.last.number == 2 && damaged.last.found > 0 && damaged.last.healed == 0)
-    let places = damaged.damages.filter { $0.file == "\(id)" }
-    #expect(!places.isEmpty && places.allSatisfy { $0.part == "sector" && $0.cause == .lost }, "\(damaged)")
-    // The node continues to serve.
-    try await withClient(node.profile) { client in
-      let stat = try await client.stat("/file")
-      #expect(stat.size == UInt64(bytes.count))
-      let error = await #expect(throws: BlocktreeError.self) { _ = try await client.readAll("/file") }
-      #expect(error?.code == .dataLoss)
-      // Writing the file again repairs it.
-      _ = try await client.write(bytes, to: "/file")
-      let read = try await client.readAll("/file").bytes
-      #expect(read == bytes)
+      #expect(try self.damageSectors(of: cluster) > 0)
+      try await cluster.start(0)
+      #expect(try await self.status(cluster).scrub == whole)
+      let damaged = try await self.scrub(cluster)
+      #expect(damaged.last.number == 2 && damaged.last.found > 0 && damaged.last.healed == 0)
+      let places = damaged.damages.filter { $0.file == "\(id)" }
+      #expect(!places.isEmpty && places.allSatisfy { $0.part == "sector" && $0.cause == .lost }, "\(damaged)")
+      // The node continues to serve.
+      try await cluster.withClient { client in
+        let stat = try await client.stat("/file")
+        #expect(stat.size == UInt64(bytes.count))
+        let error = await #expect(throws: BlocktreeError.self) { _ = try await client.readAll("/file") }
+        #expect(error?.code == .dataLoss)
+        // Writing the file again repairs it.
+        _ = try await client.write(bytes, to: "/file")
+        let read = try await client.readAll("/file").bytes
+        #expect(read == bytes)
+      }
+      #expect(try await self.scrub(cluster).damages.allSatisfy { $0.file != "\(id)" })
     }
-    #expect(try await self.scrub(node).damages.allSatisfy { $0.file != "\(id)" })
-    try await next.stop()
   }
 
   @Test("An unfinished pass is abandoned when passes run only on request")
   func abandonedPass() async throws {
-    let node = try await NodeUnderTest.initialized()
-    let process = try await node.start()
-    let whole = try await self.scrub(node)
-    try await process.stop()
-    // Scheduled passes begin long after the start, so pretend that one was interrupted.
-    let path = URL(filePath: NodeDirectory(node.directory).scrub)
-    var record = try #require(try JSONSerialization.jsonObject(with: Data(contentsOf: path)) as? [String: Any])
-    record["running"] = record["last"]
-    try JSONSerialization.data(withJSONObject: record).write(to: path)
-    let next = try await node.start(environment: ["BLOCKTREE_SCRUB_RATE_BYTES": "0"])
-    #expect(try await self.status(node).scrub == whole)
-    try await next.stop()
+    try await EmbeddedCluster.with(settings: ["BLOCKTREE_SCRUB_RATE_BYTES": "0"]) { cluster in
+      let whole = try await self.scrub(cluster)
+      await cluster.stop(0)
+      // Scheduled passes begin long after the start, so pretend that one was interrupted.
+      let path = URL(filePath: cluster.directory(0).scrub)
+      var record = try #require(try JSONSerialization.jsonObject(with: Data(contentsOf: path)) as? [String: Any])
+      record["running"] = record["last"]
+      try JSONSerialization.data(withJSONObject: record).write(to: path)
+      try await cluster.start(0)
+      #expect(try await self.status(cluster).scrub == whole)
+    }
   }
 
   @Test("A damaged index prevents the start and is named, because no other member can replace the store")
@@ -98,12 +98,12 @@ struct ScrubKeeperTests {
     }
   }
 
-  private func status(_ node: NodeUnderTest) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    try await withClient(node.profile) { client in try await client.cluster.status() }
+  private func status(_ cluster: EmbeddedCluster) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
+    try await cluster.withClient { client in try await client.cluster.status() }
   }
 
-  private func scrub(_ node: NodeUnderTest) async throws -> Blocktree_V1_ClusterScrub {
-    try await withClient(node.profile) { client in
+  private func scrub(_ cluster: EmbeddedCluster) async throws -> Blocktree_V1_ClusterScrub {
+    try await cluster.withClient { client in
       let member = try #require(try await client.cluster.status().members.first)
       let number = try await client.cluster.beginScrub(of: member, rate: 1 << 30)
       var scrub = Blocktree_V1_ClusterScrub()
@@ -116,8 +116,8 @@ struct ScrubKeeperTests {
   }
 
   /// Flips a bit in half of all sectors, and returns the number of damaged ones.
-  private func damageSectors(of node: NodeUnderTest) throws -> Int {
-    let directory = "\(node.directory)/generation-1/data"
+  private func damageSectors(of cluster: EmbeddedCluster) throws -> Int {
+    let directory = "\(cluster.directory(0).path)/generation-1/data"
     var count = 0
     for name in try FileManager.default.contentsOfDirectory(atPath: directory) where name.hasPrefix("sectors") {
       let handle = try FileHandle(forUpdating: URL(filePath: "\(directory)/\(name)"))

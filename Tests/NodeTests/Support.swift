@@ -12,15 +12,15 @@ import Trust
 extension NodeUnderTest {
   var profile: Profile { get throws { try Profile(contentsOf: "\(self.directory)/profile") } }
 
-  /// Runs `body` with a connection, as the profile's person or anonymously.
+  /// Runs `body` with a connection, as the profile's person.
   func withConnection<Result: Sendable>(
-    to address: NetworkAddress? = nil, anonymous: Bool = false, _ body: (NodeConnection) async throws -> Result
+    to address: NetworkAddress? = nil, _ body: (NodeConnection) async throws -> Result
   ) async throws -> Result {
     let profile = try self.profile
     let identity = profile.caller.map {
       TransportSecurity.Identity(chain: $0.credential.chain, key: $0.keys.signing)
     }
-    let security = try TransportSecurity(root: profile.root, identity: anonymous ? nil : identity)
+    let security = try TransportSecurity(root: profile.root, identity: identity)
     let point = try #require(profile.startingPoints.first)
     return try await Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
       .withConnection(to: address ?? point.address, expecting: point.path, body)

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Configuration
+import EmbeddedClusters
+import TestSupport
+import Testing
+import Transport
+import Trust
+
+@testable import Node
+
+@Suite("The address that a process publishes")
+struct PublishedAddressTests {
+  private func published(
+    described: String, advertised: [String], listen: String? = nil, advertise: [String]? = nil,
+    listening: [String]
+  ) async throws -> [String] {
+    let scratch = try Scratch()
+    let directory = NodeDirectory(scratch.path)
+    let storedState = StoredNodeState(listen: described, advertise: advertised)
+    try storedState.write(to: directory.stateFile)
+    var flags: NodeConfiguration.Flags = [:]
+    if let listen { flags["listen"] = .string(listen) }
+    if let advertise { flags["advertise"] = .stringArray(advertise) }
+    let configuration = try await NodeConfiguration(flags: flags, environment: [:], file: nil, directory: directory)
+    return try AddressPublisher.addressesToPublish(
+      configuration, storedState, listening: listening.map { try NetworkAddress(parsing: $0) }
+    ).map(\.description)
+  }
+
+  @Test("By default, the description's address is published")
+  func described() async throws {
+    let addresses = try await self.published(
+      described: "0.0.0.0:7001", advertised: ["a.example.org:7001", "b.example.org:7001"],
+      listening: ["0.0.0.0:7001"])
+    #expect(addresses == ["a.example.org:7001", "b.example.org:7001"])
+  }
+
+  @Test("If only the listening address is set, that one is published")
+  func moved() async throws {
+    let addresses = try await self.published(
+      described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "127.0.0.2:0", listening: ["127.0.0.2:7002"])
+    #expect(addresses == ["127.0.0.2:7002"])
+  }
+
+  @Test("The setting for the published address has priority")
+  func setting() async throws {
+    let addresses = try await self.published(
+      described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "127.0.0.2:0",
+      advertise: ["nas.example.org:443"], listening: ["127.0.0.2:7002"])
+    #expect(addresses == ["nas.example.org:443"])
+  }
+
+  @Test("An explicitly described address stays, even if the process listens elsewhere")
+  func namedForOthers() async throws {
+    let addresses = try await self.published(
+      described: "127.0.0.1:7001", advertised: ["nas.example.org:443"], listen: "127.0.0.2:7002",
+      listening: ["127.0.0.2:7002"])
+    #expect(addresses == ["nas.example.org:443"])
+  }
+
+  @Test("A process that listens on all addresses publishes the machine's name")
+  func anyAddress() async throws {
+    let addresses = try await self.published(
+      described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "0.0.0.0:0", listening: ["0.0.0.0:7002"])
+    #expect(addresses.count == 1)
+    #expect(addresses.first?.hasSuffix(":7002") == true)
+    #expect(addresses.first != "0.0.0.0:7002")
+  }
+}
+
+@Suite("A process that publishes another address than it listens on", .timeLimit(.minutes(15)), .timed)
+struct AdvertisedAddressCheckTests {
+  @Test("The log warns if the published address does not reach the process")
+  func unreachable() async throws {
+    // Nothing listens on the first port of this machine's loopback interface.
+    try await EmbeddedCluster.with(settings: ["BLOCKTREE_ADVERTISE": "127.0.0.1:1"]) { cluster in
+      try await eventually { cluster.logText(of: 0).contains("cannot reach itself at its published address") }
+    }
+  }
+}
