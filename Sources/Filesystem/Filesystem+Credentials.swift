@@ -161,6 +161,37 @@ extension Filesystem {
     }
   }
 
+  /// The credential file at a path at or below the home, in any cluster; nil when it does not exist or only other
+  /// processes can read it.
+  func credentialFile(at path: TreePath) async throws(FilesystemError) -> CredentialFile? {
+    if let entry = self.member?.credentials.entry(path) { return entry.credential }
+    let place: ResolvedPath
+    do throws(FilesystemError) {
+      place = try await self.resolvedPath(
+        of: path, for: .principal(self.identity.path), follow: false, entersLastEvenIfDelegated: true, needsMember: true
+      )
+    } catch {
+      switch error {
+      case .notFound, .notDirectory, .permissionDenied, .redirected: return nil
+      default: throw error
+      }
+    }
+    return try await self.credentialFile(at: place)
+  }
+
+  /// The credential file at a resolved path; nil if the path leads to another file or to none.
+  func credentialFile(at place: ResolvedPath) async throws(FilesystemError) -> CredentialFile? {
+    guard let entry = place.found?.entry, entry.type == .credential else { return nil }
+    return try await self.newestRecord(entry.fileID).flatMap { try? CredentialFile(bytes: $0.credential) }
+  }
+
+  /// The key-agreement key of a principal; nil when its credential file does not exist, or no process that stores it
+  /// can be reached.
+  func agreementKey(of principal: TreePath) async -> AgreementPublicKey? {
+    if let entry = self.member?.credentials.entry(principal) { return entry.credential.claims.agreementKey }
+    return await self.remoteLookups.agreementKey(principal)
+  }
+
   func makeReadcap(
     _ key: FileKey, of file: FileID, to recipient: AgreementPublicKey, at path: TreePath
   ) throws(FilesystemError) -> Readcap {

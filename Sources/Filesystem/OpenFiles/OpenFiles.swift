@@ -3,7 +3,7 @@
 package import Actors
 package import Inodes
 package import Sectors
-private import Synchronization
+internal import Synchronization
 internal import Transport
 package import Trust
 
@@ -32,13 +32,13 @@ package final class OpenFiles: Sendable {
   /// Whether a principal's credential file was removed, or replaced by one with another key.
   package typealias CredentialRemovalCheck = @Sendable (VerifiedCredential) async -> Bool
 
-  private struct Entry: Sendable {
+  struct Entry: Sendable {
     let file: OpenFile
     let actor: ActorRef<OpenFileActorMessage>
     var isClosing = false
   }
 
-  private struct State {
+  struct State {
     /// The entries by the number of their actors.
     var entries: [UInt64: Entry] = [:]
     var hasEnded = false
@@ -48,41 +48,30 @@ package final class OpenFiles: Sendable {
   }
 
   /// Whether a maintenance job is running, or when it is due next. A running job is not started again.
-  private enum MaintenanceSchedule {
+  enum MaintenanceSchedule {
     case underWay
     case due(Instant)
   }
 
-  private enum MaintenanceSubject: Hashable, Sendable {
+  enum MaintenanceSubject: Hashable, Sendable {
     case locks(Generation)
     case files(Generation)
     case owners(String)
     case credentials
   }
 
-  /// A maintenance job that is due.
-  private enum MaintenanceJob: Sendable {
-    case close([Entry])
-    case keepLocks(Generation, [OpenFile])
-    case keepOpen(Generation, [OpenFile])
-    case checkOwners(String, [OpenFile])
-    case checkCredentials([OpenFile])
-  }
-
-  private let filesystem: Filesystem
-  private let runtime: ActorRuntime
-  private let findEndedActors: EndedActorsQuery
-  private let isCredentialRemoved: CredentialRemovalCheck
+  let filesystem: Filesystem
+  let runtime: ActorRuntime
+  let findEndedActors: EndedActorsQuery
+  let isCredentialRemoved: CredentialRemovalCheck
   private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countPerPrincipalMax)
-  private let now: @Sendable () -> Instant
-  private let state = Mutex(State())
+  let now: @Sendable () -> Instant
+  let state = Mutex(State())
 
-  /// The most credentials to check at the same time.
-  private static let concurrentCredentialChecksMax = 64
   /// Time limit for closing all files at shutdown.
   private static let shutdownTimeout = Duration.seconds(2)
   /// Time limit for a change to an open file. Includes the time that the file's cluster needs.
-  private static let changeTimeout = Duration.seconds(120)
+  static let changeTimeout = Duration.seconds(120)
   private static let options = ActorOptions(
     mailboxCountMax: OpenFileLimits.pendingChangesMax, waitingSenderCountMax: OpenFileLimits.pendingChangesMax)
 
@@ -195,7 +184,7 @@ package final class OpenFiles: Sendable {
   }
 
   /// Nil while the last proof is recent enough.
-  private func newProofIfDue(of file: OpenFile) -> [UInt8]? {
+  func newProofIfDue(of file: OpenFile) -> [UInt8]? {
     file.beginProofRenewal(at: self.filesystem.now()) ? self.filesystem.makeProof(of: file) : nil
   }
 
@@ -382,13 +371,13 @@ package final class OpenFiles: Sendable {
     await self.close(entries)
   }
 
-  private func close(_ entries: [Entry], duringShutdown: Bool = false) async {
+  func close(_ entries: [Entry], duringShutdown: Bool = false) async {
     await withDiscardingTaskGroup { group in
       for entry in entries { group.addTask { await self.close(entry, duringShutdown: duringShutdown) } }
     }
   }
 
-  private func close(_ entry: Entry, duringShutdown: Bool) async {
+  func close(_ entry: Entry, duringShutdown: Bool) async {
     let number = entry.actor.address.number
     // Reject new operations from now on.
     entry.file.close(duringShutdown ? .shutdown : .finished)
@@ -422,10 +411,8 @@ package final class OpenFiles: Sendable {
     }
   }
 
-  // MARK: Using
-
   /// Finds an open file by its address. This extends the lease if the caller owns the file.
-  private func findOpenFile(
+  func findOpenFile(
     _ address: String, for caller: CallerIdentity, renewsLease: Bool = true
   ) throws(FilesystemError) -> Entry {
     guard let address = try? ActorAddress(parsing: address) else { throw .invalid(field: "open_file") }
@@ -437,413 +424,5 @@ package final class OpenFiles: Sendable {
     guard entry.file.isOpen(at: now) else { throw .notOpen }
     if renewsLease, entry.file.owner == nil { entry.file.renewLease(at: now, now: now) }
     return entry
-  }
-
-  /// The state of an open file.
-  package struct LeaseState: Hashable, Sendable {
-    /// How long the caller can rely on the file and its locks.
-    package let lease: Duration
-    package let hasLostLocks: Bool
-    /// A new ``Opened/proof``; empty while the last one is recent enough.
-    package let proof: [UInt8]
-  }
-
-  /// Extends the leases of open files. The result is nil for files that are closed.
-  ///
-  /// - Parameter credential: the credential that the caller has proved to hold in this call.
-  package func renewLeases(
-    _ addresses: [String], for caller: CallerIdentity, with credential: VerifiedCredential? = nil
-  ) throws(FilesystemError) -> [LeaseState?] {
-    var kept: [LeaseState?] = []
-    var proofCount = 0
-    for address in addresses {
-      do throws(FilesystemError) {
-        let file = try self.findOpenFile(address, for: caller).file
-        file.updateCredentialIfKnown(with: credential)
-        let proof = proofCount < OpenFileLimits.newProofsPerResponseMax ? self.newProofIfDue(of: file) : nil
-        if proof != nil { proofCount += 1 }
-        kept.append(
-          file.lease(at: self.now()).map {
-            LeaseState(lease: $0.lease, hasLostLocks: $0.hasLostLocks, proof: proof ?? [])
-          })
-      } catch {
-        guard case .notOpen = error else { throw error }
-        kept.append(nil)
-      }
-    }
-    return kept
-  }
-
-  package func stat(_ address: String, for caller: CallerIdentity) async throws(FilesystemError) -> FileInfo {
-    let (inode, known) = try await self.filesystem.newestVersion(self.findOpenFile(address, for: caller).file)
-    return self.filesystem.info(of: known.record, key: inode.key)
-  }
-
-  /// Begins to read an open file.
-  ///
-  /// - Parameter version: the oldest acceptable version, which is faster; nil for the newest.
-  package func reader(
-    _ address: String, since version: Version? = nil, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> Filesystem.FileReader {
-    let file = try self.findOpenFile(address, for: caller).file
-    guard file.permitted.contains(.read) else { throw .permissionDenied }
-    return try await self.filesystem.openForReading(file, since: version)
-  }
-
-  /// Writes bytes to an open file in one atomic step. The data is durable when this returns.
-  ///
-  /// - Parameters:
-  ///   - data: at most `Filesystem.openFileWriteByteCountMax` bytes.
-  ///   - offset: nil to append.
-  ///   - attributes: attributes to set in the same step. The caller needs permission for that now. If it is missing,
-  ///     nothing is written.
-  ///   - former: the write that must directly precede this one, and may still be in progress; nil for none. The request
-  ///     must have an operation id.
-  /// - Throws: `sector(.fenced)` when locks were lost before the write was committed; `outOfOrder` when `former` was
-  ///   not the last change through this opening. Nothing was written then.
-  package func write(
-    _ data: ArraySlice<UInt8>, to address: String, at offset: UInt64?, setting attributes: AttributeChange? = nil,
-    after former: OperationID? = nil, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    guard let operation = request.operation else {
-      guard former == nil else { throw .invalid(field: "follows") }
-      return try await self.changeContent(address, .write(data, at: offset, setting: attributes), request)
-    }
-    let file = try self.findOpenFile(address, for: request.caller).file
-    file.writes.begin(operation)
-    defer { file.writes.end(operation) }
-    var sealed: FileContentIO.PresealedSectors?
-    if let former, file.writes.isUnderWay(former, before: operation) {
-      if data.count <= Filesystem.openFileWriteByteCountMax {
-        sealed = await self.filesystem.presealWrite(data, at: offset, of: file)
-      }
-      await file.writes.wait(for: former, before: operation)
-    }
-    return try await self.changeContent(
-      address, .write(data, at: offset, setting: attributes, sealed: sealed), after: former, request)
-  }
-
-  /// Runs `body`, which receives the data of a write. Later writes that name this one as their predecessor wait for it.
-  func delayingDependentWrites<Value>(
-    _ operation: OperationID, to address: String, for caller: CallerIdentity, _ body: () async throws -> Value
-  ) async rethrows -> Value {
-    // Do not throw yet if the file is closed: a client that is still sending might not see the error.
-    let order = try? self.findOpenFile(address, for: caller).file.writes
-    order?.begin(operation)
-    defer { order?.end(operation) }
-    return try await body()
-  }
-
-  /// Extends the lease of an open file if the caller owns it.
-  func renewLease(_ address: String, for caller: CallerIdentity) { _ = try? self.findOpenFile(address, for: caller) }
-
-  package func truncate(
-    _ address: String, to size: UInt64, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    if size == 0 {
-      let file = try self.findOpenFile(address, for: request.caller).file
-      try await self.filesystem.keepVersionBeforeTruncating(file, request)
-    }
-    return try await self.changeContent(address, .truncate(to: size), request)
-  }
-
-  /// Appends zeros to an open file up to a size. Does not shorten the file.
-  package func enlarge(
-    _ address: String, to size: UInt64, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    try await self.changeContent(address, .enlarge(to: size), request)
-  }
-
-  /// Sets attributes of an open file. The caller needs permission for that now.
-  package func setAttributes(
-    _ address: String, _ change: AttributeChange, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    let file = try self.findOpenFile(address, for: request.caller).file
-    return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.setAttributes(of: file, change, request)
-    }
-  }
-
-  package func extendedAttributes(
-    of address: String, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> ExtendedAttributes {
-    try await self.filesystem.extendedAttributes(of: self.findOpenFile(address, for: caller).file)
-  }
-
-  package func changeExtendedAttribute(
-    _ name: String, of address: String, _ change: ExtendedAttributes.Change, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    let file = try self.findOpenFile(address, for: request.caller).file
-    return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.changeExtendedAttribute(name, of: file, change, request)
-    }
-  }
-
-  private func changeContent(
-    _ address: String, _ change: Filesystem.ContentChange, after former: OperationID? = nil, _ request: OperationContext
-  ) async throws(FilesystemError) -> FileInfo {
-    let actor = try self.findOpenFile(address, for: request.caller).actor
-    let write = OpenFileWrite(change: change, request: request, precedingOperation: former)
-    return try await Self.ask(actor, write, as: OpenFileActorMessage.write)
-  }
-
-  /// The result of a lock request.
-  package struct Locked: Sendable {
-    /// The fencing token of the lock; 0 after a release.
-    package let token: UInt64
-    package let lease: Duration
-    /// Whether released locks had been lost before.
-    package let wereLost: Bool
-    /// The holder of the file's present or next locks.
-    package let holder: LockHolder
-  }
-
-  /// Locks or unlocks a range of an open file.
-  ///
-  /// - Parameters:
-  ///   - kind: the new lock for the range; nil to unlock it.
-  ///   - patience: how long to wait for a conflicting lock.
-  ///   - former: a holder whose locks to take over first. It must be another opening by the same principal, whose
-  ///     process has failed.
-  /// - Throws: `sector(.locked)` when another opening still has a conflicting lock; `sector(.fenced)` while lost locks
-  ///   are not released yet, or when the locks of `former` were lost.
-  package func lock(
-    _ address: String, _ kind: LockKind?, _ range: Range<UInt64>, within patience: Duration,
-    after former: LockHolder? = nil, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> Locked {
-    let pauses = RetryPauses.whileLocked(timeout: min(patience, OpenFileLimits.lockWaitMax))
-    var isFirst = true
-    return try await Filesystem.waitingForLocks(with: pauses, now: self.now) { () async throws(FilesystemError) in
-      // The caller may have gone while this waits, so only the first round extends the lease.
-      let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
-      isFirst = false
-      let lock = OpenFileLockRequest(kind: kind, range: range, queues: patience > .zero, formerHolder: former)
-      let wereLost = try await Self.ask(entry.actor, lock, as: OpenFileActorMessage.lock)
-      let now = self.now()
-      // Other locks of this file may have been lost.
-      let token = kind == nil ? 0 : (try entry.file.heldLock(at: now))?.token ?? 0
-      return Locked(
-        token: token, lease: entry.file.lease(at: now)?.lease ?? .zero, wereLost: wereLost, holder: entry.file.holder)
-    } while: { error in
-      if case .sector(.locked) = error { true } else { false }
-    }
-  }
-
-  /// The lock that would conflict with a lock of an open file; nil when none would.
-  package func findConflictingLock(
-    against kind: LockKind, _ range: Range<UInt64>, of address: String, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> ConflictingLock? {
-    let file = try self.findOpenFile(address, for: caller).file
-    let request = LockRequest(holder: file.holder, kind: kind, range: range, owner: file.principal)
-    let filesystem = self.filesystem
-    return try await WriteForwardingVolume.withLeaderForwarding {
-      () async throws(FilesystemError) -> ConflictingLock? in
-      try await filesystem.conflictingLock(against: request, on: file.fileID)
-    }
-  }
-
-  private static func ask<Asked: Sendable, Value: Sendable>(
-    _ actor: ActorRef<OpenFileActorMessage>, _ request: Asked,
-    as message: (Ask<Asked, Result<Value, FilesystemError>>) -> OpenFileActorMessage
-  ) async throws(FilesystemError) -> Value {
-    let answer: Result<Value, FilesystemError>
-    do throws(AskError) { answer = try await actor.ask(request, within: Self.changeTimeout, as: message) } catch {
-      switch error {
-      case .stopped, .unanswered, .failed, .noMember, .refused: throw .notOpen
-      case .mailboxFull: throw .sector(.busy)
-      // The change may have been made.
-      case .expired, .cancelled: throw .sector(.notServing)
-      }
-    }
-    return try answer.get()
-  }
-
-  // MARK: Maintenance
-
-  /// Renews locks and openings, checks owners and credentials, and closes abandoned files, until the task is cancelled.
-  package func run() async {
-    await withDiscardingTaskGroup { group in
-      while !Task.isCancelled {
-        for duty in self.takeDueJobs(at: self.now()) { group.addTask { await self.perform(duty) } }
-        try? await ProcessWideTimer.next(every: .seconds(8)) { self.state.withLock { !$0.isIdle } }
-      }
-    }
-  }
-
-  /// Runs the maintenance jobs that are due now, and returns when they are complete.
-  func runDueMaintenance() async {
-    await withDiscardingTaskGroup { group in
-      for duty in self.takeDueJobs(at: self.now()) { group.addTask { await self.perform(duty) } }
-    }
-  }
-
-  private func takeDueJobs(at now: Instant) -> [MaintenanceJob] {
-    self.state.withLock { state in
-      var duties: [MaintenanceJob] = []
-      var ended: [Entry] = []
-      var subjects: [MaintenanceSubject: [OpenFile]] = [:]
-      for (number, entry) in state.entries where !entry.isClosing {
-        guard entry.file.isOpen(at: now) else {
-          state.entries[number]?.isClosing = true
-          ended.append(entry)
-          continue
-        }
-        if entry.file.renewableLocks(at: now) != nil {
-          subjects[.locks(entry.file.fileID.generation), default: []].append(entry.file)
-        }
-        subjects[.files(entry.file.fileID.generation), default: []].append(entry.file)
-        if let owner = entry.file.owner { subjects[.owners(owner.processPath), default: []].append(entry.file) }
-        if entry.file.credential != nil { subjects[.credentials, default: []].append(entry.file) }
-      }
-      if !ended.isEmpty { duties.append(.close(ended)) }
-      // Forget jobs that have no open files any more.
-      state.maintenanceSchedules = state.maintenanceSchedules.filter {
-        if case .underWay = $0.value { true } else { subjects[$0.key] != nil }
-      }
-      for (subject, files) in subjects {
-        switch state.maintenanceSchedules[subject] {
-        case .underWay: continue
-        case .due(let due) where due > now: continue
-        case .due, nil: state.maintenanceSchedules[subject] = .underWay
-        }
-        switch subject {
-        case .locks(let generation): duties.append(.keepLocks(generation, files))
-        case .files(let generation): duties.append(.keepOpen(generation, files))
-        case .owners(let process): duties.append(.checkOwners(process, files))
-        case .credentials: duties.append(.checkCredentials(files))
-        }
-      }
-      return duties
-    }
-  }
-
-  private func perform(_ job: MaintenanceJob) async {
-    let (subject, began): (MaintenanceSubject, Instant)
-    switch job {
-    case .close(let entries): return await self.close(entries)
-    case .keepLocks(let generation, let files):
-      (subject, began) = (.locks(generation), self.now())
-      await self.keepLocks(of: files, in: generation)
-    case .keepOpen(let generation, let files):
-      (subject, began) = (.files(generation), self.now())
-      await self.keepOpen(files, in: generation)
-    case .checkOwners(let process, let files):
-      (subject, began) = (.owners(process), self.now())
-      await self.checkOwners(of: files, at: process)
-    case .checkCredentials(let files):
-      (subject, began) = (.credentials, self.now())
-      await self.closeIfPrincipalRemoved(files)
-    }
-    self.state.withLock { $0.maintenanceSchedules[subject] = .due(began + OpenFileLimits.maintenanceInterval) }
-  }
-
-  /// Closes the files of removed principals.
-  private func closeIfPrincipalRemoved(_ files: [OpenFile]) async {
-    let removed = await self.removedCredentials(of: files)
-    for file in files {
-      if let key = file.credential?.keyID, removed.contains(key) { file.close(.revoked) }
-    }
-  }
-
-  /// Checks the credentials of the principals that have opened these files. Returns the key ids of removed credentials.
-  private func removedCredentials(of files: [OpenFile]) async -> Set<Digest32> {
-    var credentials: [Digest32: VerifiedCredential] = [:]
-    for file in files {
-      if let credential = file.credential { credentials[credential.keyID] = credential }
-    }
-    let isRemoved = self.isCredentialRemoved
-    return await withTaskGroup(of: Digest32?.self) { group in
-      var removed: Set<Digest32> = []
-      for (index, (key, credential)) in credentials.enumerated() {
-        if index >= Self.concurrentCredentialChecksMax, let key = await group.next() ?? nil { removed.insert(key) }
-        group.addTask { await isRemoved(credential) ? key : nil }
-      }
-      for await key in group { if let key { removed.insert(key) } }
-      return removed
-    }
-  }
-
-  private func keepLocks(of files: [OpenFile], in generation: Generation) async {
-    guard let volume = await self.leaderForwardingVolume(of: generation) else { return }
-    for start in stride(from: 0, to: files.count, by: LockLimits.renewedHoldersMax) {
-      let asked = self.now()
-      var kept: [LockHolder: (file: OpenFile, keeping: OpenFile.RenewableLocks)] = [:]
-      for file in files[start..<min(start + LockLimits.renewedHoldersMax, files.count)] {
-        if let keeping = file.renewableLocks(at: asked) { kept[keeping.holder] = (file, keeping) }
-      }
-      guard let lost = await Self.renewLocksReturningLost(Array(kept.keys), in: volume) else { continue }
-      for holder in lost {
-        if let (file, keeping) = kept.removeValue(forKey: holder) { file.recordLockLoss(keeping) }
-      }
-      for (file, keeping) in kept.values { file.recordLockRenewal(keeping, askedAt: asked) }
-    }
-    for file in files where !file.unconfirmedLocks.isEmpty {
-      let entry = self.state.withLock { $0.entries.values.first { $0.file === file } }
-      entry?.actor.tell(.releaseUnconfirmedLocks)
-    }
-  }
-
-  private func leaderForwardingVolume(of generation: Generation) async -> (any Volume)? {
-    await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
-      try? await self.filesystem.volumes.volume(of: generation)
-    }
-  }
-
-  /// Tells the cluster that files are still open, and updates their keys. A new key cannot be found any more after a
-  /// file has lost its names.
-  private func keepOpen(_ files: [OpenFile], in generation: Generation) async {
-    guard let volume = await self.leaderForwardingVolume(of: generation) else { return }
-    for start in stride(from: 0, to: files.count, by: LockLimits.renewedHoldersMax) {
-      let opened = files[start..<min(start + LockLimits.renewedHoldersMax, files.count)].map(\.opening)
-      await Self.withRenewalTimeout { try? await volume.keepOpen(opened, closed: []) }
-    }
-    guard let member = self.filesystem.member, member.generation == generation else { return }
-    for file in files {
-      guard let record = try? await member.possiblyStaleRecord(file.fileID) else { continue }
-      // A caller that has lost all permissions must not block others with its locks.
-      if file.renewableLocks(at: self.now()) != nil, file.callerLostAllAccess(by: record.attributes.part.rules) {
-        file.close(.revoked)
-        continue
-      }
-      if record.content.part.keyEpoch != file.inode.key?.epoch { _ = try? await self.filesystem.newestVersion(file) }
-    }
-  }
-
-  /// Nil after a timeout. The caller should try again.
-  private static func renewLocksReturningLost(_ holders: [LockHolder], in volume: any Volume) async -> [LockHolder]? {
-    await self.withRenewalTimeout { try? await volume.renewLocksReturningLost(of: holders) }
-  }
-
-  private static func withRenewalTimeout<Value: Sendable>(_ body: @escaping @Sendable () async -> Value?) async
-    -> Value?
-  {
-    await withTaskGroup(of: Value?.self) { group in
-      group.addTask { await body() }
-      group.addTask {
-        try? await Task.sleep(for: OpenFileLimits.lockRenewalTimeout)
-        return nil
-      }
-      defer { group.cancelAll() }
-      return await group.next() ?? nil
-    }
-  }
-
-  private func checkOwners(of files: [OpenFile], at process: String) async {
-    let asked = self.now()
-    let owners = Set(files.compactMap(\.owner))
-    let ended: Set<ActorAddress>
-    if process == self.runtime.processPath {
-      ended = owners.filter { self.runtime.actor(at: $0) == nil }
-    } else {
-      guard let path = try? TreePath(parsing: process), let found = await self.findEndedActors(path, Array(owners))
-      else {
-        return
-      }
-      ended = found
-    }
-    for file in files {
-      guard let owner = file.owner else { continue }
-      if ended.contains(owner) { file.close(.revoked) } else { file.renewLease(at: asked, now: self.now()) }
-    }
   }
 }
