@@ -54,6 +54,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     /// The state at the last check, if there was nothing to do.
     var lastIdleRevision: SectorCluster.StateRevision?
     var damageHandover = DamageHandoverPolicy()
+    /// The last term in which this member has logged that it leads.
+    var loggedTerm: UInt64?
   }
 
   /// How often everything is checked when nothing seems to have changed.
@@ -107,6 +109,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.connectPeers(status)
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
     guard status.leadership.role == .leader else { return }
+    self.logNewTerm(status)
     guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.wantedMembers else {
       // The leader's first entry may need a member that can continue only from a snapshot.
       return self.sendSnapshots(&tasks)
@@ -122,6 +125,17 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     if wanted.count == paths.count, self.isMembershipAsWanted(status, wanted) {
       self.state.withLock { $0.lastIdleRevision = moment }
     }
+  }
+
+  /// Logs once in each term that this member leads, so that elections can be found in the logs.
+  private func logNewTerm(_ status: ReplicaStatus) {
+    guard let term = self.cluster.replica.readyLeadingTerm else { return }
+    let isNew = self.state.withLock { state in
+      defer { state.loggedTerm = term }
+      return state.loggedTerm != term
+    }
+    guard isNew, status.membership.voters.count > 1 else { return }
+    self.logger.info("elected as the leader", metadata: ["process": "\(self.cluster.memberPath)", "term": "\(term)"])
   }
 
   private func connectPeers(_ status: ReplicaStatus) {
