@@ -285,7 +285,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func write(
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
-    // The client cannot resend the stream, so this process finishes the write even if it is not the leader.
+    // The client may be unable to resend the stream, so this process finishes the write even if it is not the leader.
     try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
       // A leader has already applied all removals of credentials.
       let isCurrent = self.filesystem.member?.isLeading ?? true
@@ -333,8 +333,13 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         }
         // An aborted stream must not create a truncated file.
         try Task.checkCancellation()
-        info = try await RetryBudget.begin { () async throws(FilesystemError) in
-          try await upload.finish(modified: modified)
+        // After an election, the client sends a short file to the new leader. Commits from here would keep losing
+        // against the writes that the leader performs in the same directory.
+        let isSentAgain = isForLeader && header.hasOperation && !upload.hasSealedPiece
+        let forwards = WriteForwardingVolume.forwardsToLeader && !isSentAgain
+        info = try await WriteForwardingVolume.$forwardsToLeader.withValue(forwards) {
+          try await RetryBudget.begin { () async throws(FilesystemError) in try await upload.finish(modified: modified)
+          }
         }
       } catch {
         await upload.abandon()

@@ -279,6 +279,46 @@ struct AnyMemberTests {
     }
   }
 
+  @Test("a former leader finishes a write, unless its client can send the short file to the new leader")
+  func writeDuringElection() async throws {
+    try await Self.withSteadyLeader { cluster in
+      for (size, hasID, isRedirected) in [(10, true, true), (10, false, false), (3 << 20, true, false)] {
+        let leader = try await cluster.leader()
+        let next = (leader + 1) % cluster.count
+        let path = "/file-\(size)-\(hasID)"
+        try await cluster.withConnection(to: leader) { connection in
+          let files = Files.Client(wrapping: connection.client)
+          var operations = try await Operations(at: connection)
+          let first = Blocktree_V1_WriteRequest.with {
+            $0.header.path = path
+            $0.header.writeMode = .create
+            if hasID { $0.header.operation = operations.next() }
+          }
+          var redirection: RPCError?
+          do {
+            _ = try await files.write(metadata: [LeaderOnlyHeader.name: .string(LeaderOnlyHeader.value)]) { stream in
+              try await stream.write(first)
+              for start in stride(from: 0, to: size, by: 1 << 17) {
+                try await stream.write(.with { $0.data = Data(count: min(size - start, 1 << 17)) })
+              }
+              // A commit on the same connection gives the leader time to accept the write.
+              _ = try await files.makeDirectory(.with { $0.path = "\(path).before" })
+              try await cluster.transferLeadership(to: next)
+            }
+          } catch let error as RPCError where isRedirected && StatusDetails(describing: error).reason == "NOT_LEADER" {
+            redirection = error
+          }
+          // Another election may have made the first leader lead again.
+          if try await cluster.leader() == leader { throw RPCError(code: .unavailable, message: "it leads again") }
+          #expect((redirection != nil) == isRedirected, "\(path)")
+          let exists = try await cluster.withClient { try await $0.exists(path) }
+          #expect(exists != isRedirected, "\(path)")
+        }
+        try await eventually("the election is logged") { cluster.logText(of: next).contains("elected as the leader") }
+      }
+    }
+  }
+
   /// The leader that a session names when it refuses to make a directory.
   private static func leaderNamed(
     to request: Blocktree_V1_MakeDirectoryRequest, in files: some Files.ClientProtocol

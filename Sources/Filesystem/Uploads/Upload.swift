@@ -65,6 +65,9 @@ extension Filesystem {
     /// shorter uploads, and then knows that its other uploads need a new session, too.
     package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
 
+    /// Whether any content has left the buffer. If not, nothing is stored yet.
+    var hasSealedPiece: Bool { self.isSealed || self.stored != nil }
+
     /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
     /// the last are durable.
     package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {

@@ -13,7 +13,7 @@ internal import Trust
 /// permissions instead of the client's.
 ///
 /// Clients that follow `NOT_LEADER` get that error instead, and send their request to the leader; see
-/// `LeaderOnlyHeader`. But they cannot repeat changes to open files and streamed writes there. So this process always
+/// `LeaderOnlyHeader`. But they cannot repeat changes to open files and some streamed writes there. So this process
 /// sends the commits of these to the leader.
 struct WriteForwardingVolume: Volume {
   /// Whether this task forwards changes to the leader: see `VolumeTable.volume(of:)`.
