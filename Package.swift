@@ -8,6 +8,9 @@ import PackageDescription
 // the root package.
 let forTests = Context.environment["BLOCKTREE_FOR_TESTS"] != nil
 
+// `make simulate-defects` sets this for its own build. Deliberate bugs turn checks off, so no other build has them.
+let withDefects = Context.environment["BLOCKTREE_WITH_DEFECTS"] != nil
+
 let strict: [SwiftSetting] =
   [
     .swiftLanguageMode(.v6),
@@ -16,7 +19,8 @@ let strict: [SwiftSetting] =
     .enableUpcomingFeature("MemberImportVisibility"),
     // Async functions run on their caller's executor, because waking another thread is slow.
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-  ] + (forTests ? [.define("INJECTED_FAULTS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
+  ] + (forTests ? [.define("INJECTED_LIMITS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
+  + (withDefects ? [.define("INJECTED_FAULTS")] : [])
 
 // For tests, optimize only modules that compute a lot or process each byte. The others spend their time waiting, and
 // compile three times as fast without optimization. `make simulate FAST=1` sets this to optimize all.

@@ -15,7 +15,7 @@ package enum InjectedLimit: String, Hashable, Sendable {
 
   /// A positive number; nil if the usual limit applies.
   package var value: Int? {
-    #if INJECTED_FAULTS
+    #if INJECTED_LIMITS
       getenv(self.rawValue).flatMap { Int(String(cString: $0)) }.flatMap { $0 > 0 ? $0 : nil }
     #else
       nil
