@@ -15,7 +15,7 @@ package struct TrashName: Hashable, Sendable {
   package let removalTimeMilliseconds: Int64
   /// Retention in seconds, as set at the time of removal; 0 while the file is being removed for good.
   package let keptSeconds: UInt32
-  /// Distinguishes files that had the same name.
+  /// Distinguishes files that had the same name, and encodes the ``kind``.
   package let uniqueNumber: UInt32
 
   /// The longest retention: ten years.
@@ -23,6 +23,18 @@ package struct TrashName: Hashable, Sendable {
 
   /// Possible values of ``uniqueNumber``, all with eight digits.
   package static let uniqueNumbers: ClosedRange<UInt32> = 10_000_000...99_999_999
+
+  /// The reason why an item is in the trash.
+  package enum Kind: Hashable, Sendable {
+    case version
+    case removed
+
+    /// The values of ``TrashName/uniqueNumber`` for this kind.
+    package var numbers: ClosedRange<UInt32> { self == .version ? 1_000_000...5_499_999 : 5_500_000...9_999_999 }
+  }
+
+  /// Nil if an earlier release has stored the item: its number has eight digits.
+  package var kind: Kind? { [Kind.version, .removed].first { $0.numbers.contains(self.uniqueNumber) } }
 
   private static let prefix = ".trash-"
   private static let separator = UInt8(ascii: "-")
@@ -53,6 +65,11 @@ package struct TrashName: Hashable, Sendable {
   package var encodedName: PathComponent? {
     let text = "\(Self.prefix)\(self.removalTimeMilliseconds)-\(self.keptSeconds)-\(self.uniqueNumber)-"
     return try? PathComponent(bytes: Array(text.utf8) + self.original.bytes)
+  }
+
+  /// The name of this item after its file was renamed.
+  package func renamed(to original: PathComponent) -> TrashName {
+    TrashName(original, removed: self.removalTimeMilliseconds, keptSeconds: self.keptSeconds, mark: self.uniqueNumber)
   }
 
   /// The time of removal, in seconds since 1970 UTC.
