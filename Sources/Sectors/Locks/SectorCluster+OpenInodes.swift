@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
+package import Inodes
 internal import Replication
 internal import SectorStore
 internal import Synchronization
@@ -11,6 +11,14 @@ extension SectorCluster {
   package var assumesAllFilesOpen: Bool {
     let now = self.monotonicNow()
     return self.state.withLock { $0.openInodes.assumesAllOpen(at: now) }
+  }
+
+  /// Whether a client may have a file open. Only the leader of the file's cluster knows for certain.
+  package func mayBeOpen(_ file: FileID) -> Bool {
+    guard file.generation == self.generation else { return true }
+    guard self.isLeading else { return (try? Self.hasOpenInodesMark(in: self.store)) ?? true }
+    let now = self.monotonicNow()
+    return self.state.withLock { $0.openInodes.isOpen(file.inode, at: now) }
   }
 
   /// Records on the leader that inodes are open. Commits with `failsOnOpenRemovals` then cannot remove these inodes
