@@ -92,15 +92,14 @@ extension Blocktree_V1_BackupService {
         /// > backup has every commit that was acknowledged before the call.
         /// > 
         /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-        /// > backup ends with.
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
         /// > 
         /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
         /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-        /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+        /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
         /// > 
         /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
         /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -176,15 +175,14 @@ extension Blocktree_V1_BackupService {
         /// > backup has every commit that was acknowledged before the call.
         /// > 
         /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-        /// > backup ends with.
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
         /// > 
         /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
         /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-        /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+        /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
         /// > 
         /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
         /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -258,15 +256,14 @@ extension Blocktree_V1_BackupService {
         /// > backup has every commit that was acknowledged before the call.
         /// > 
         /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-        /// > backup ends with.
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
         /// > 
         /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
         /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-        /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+        /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
         /// > 
         /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
         /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -428,15 +425,14 @@ extension Blocktree_V1_BackupService {
         /// > backup has every commit that was acknowledged before the call.
         /// > 
         /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-        /// > backup ends with.
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
         /// > 
         /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
         /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-        /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+        /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
         /// > 
         /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
         /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -530,15 +526,14 @@ extension Blocktree_V1_BackupService {
         /// > backup has every commit that was acknowledged before the call.
         /// > 
         /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-        /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-        /// > backup ends with.
+        /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
         /// > 
         /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
         /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
         /// > 
         /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
         /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-        /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+        /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
         /// > 
         /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
         /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -633,15 +628,14 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > backup has every commit that was acknowledged before the call.
     /// > 
     /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-    /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-    /// > backup ends with.
+    /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
     /// > 
     /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
     /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
     /// > 
     /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
     /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-    /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+    /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
     /// > 
     /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
     /// > incomplete. After an error, begin again: a backup cannot be resumed.
@@ -725,15 +719,14 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > backup has every commit that was acknowledged before the call.
     /// > 
     /// > If that fails, for example without a majority, the member logs a warning and still sends the backup. Recent commits
-    /// > may then be missing: after a restart, all since the member's last checkpoint. The header says which log entry the
-    /// > backup ends with.
+    /// > may then be missing: after a restart, all since the member's last checkpoint. The header then has `may_be_stale`.
     /// > 
     /// > A backup contains sealed sectors, signed records, certificates and sessions. It contains no keys. Data that is not
     /// > sealed can be read from it: file sizes, times, owners, and the shape of the tree.
     /// > 
     /// > Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
     /// > processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-    /// > member keeps old versions of changed data, so its disk fills faster. A process sends one backup at a time.
+    /// > member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
     /// > 
     /// > The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
     /// > incomplete. After an error, begin again: a backup cannot be resumed.

@@ -114,6 +114,10 @@ public nonisolated struct Blocktree_V1_BackupHeader: Sendable {
   /// The path of the process that made the backup.
   public var process: String = String()
 
+  /// Whether the process could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
+  /// releases never set it.
+  public var mayBeStale: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -362,7 +366,7 @@ nonisolated extension Blocktree_V1_BackupResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0\u{3}may_be_stale\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -377,6 +381,7 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
       case 5: try { try decoder.decodeSingularBytesField(value: &self.domain) }()
       case 6: try { try decoder.decodeSingularInt64Field(value: &self.timeNs) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.process) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.mayBeStale) }()
       default: break
       }
     }
@@ -404,6 +409,9 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if !self.process.isEmpty {
       try visitor.visitSingularStringField(value: self.process, fieldNumber: 7)
     }
+    if self.mayBeStale != false {
+      try visitor.visitSingularBoolField(value: self.mayBeStale, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -415,6 +423,7 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if lhs.domain != rhs.domain {return false}
     if lhs.timeNs != rhs.timeNs {return false}
     if lhs.process != rhs.process {return false}
+    if lhs.mayBeStale != rhs.mayBeStale {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

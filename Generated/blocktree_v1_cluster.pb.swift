@@ -412,7 +412,8 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._clockMs = newValue}
   }
 
-  /// The release of the answering member, such as "1.0.0", in at most 64 bytes. Empty from earlier releases.
+  /// The release of the answering member, such as "1.1.0", in at most 64 bytes. Packaged programs append "+" and their
+  /// commit. Empty from earlier releases.
   public var release: String {
     get {_storage._release}
     set {_uniqueStorage()._release = newValue}

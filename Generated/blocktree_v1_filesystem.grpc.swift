@@ -1178,7 +1178,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
         /// > accepts the call.
         /// > 
-        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+        /// > on space; NOT_FOUND when there is no drain to cancel.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_DrainRequest` messages.
@@ -1925,7 +1926,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
         /// > accepts the call.
         /// > 
-        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+        /// > on space; NOT_FOUND when there is no drain to cancel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -2674,7 +2676,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
         /// > accepts the call.
         /// > 
-        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+        /// > on space; NOT_FOUND when there is no drain to cancel.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_DrainRequest` message.
@@ -4697,7 +4700,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
         /// > accepts the call.
         /// > 
-        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+        /// > on space; NOT_FOUND when there is no drain to cancel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -5923,7 +5927,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
         /// > accepts the call.
         /// > 
-        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+        /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+        /// > on space; NOT_FOUND when there is no drain to cancel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -6995,7 +7000,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
     /// > accepts the call.
     /// > 
-    /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+    /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+    /// > on space; NOT_FOUND when there is no drain to cancel.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -8170,7 +8176,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
     /// > accepts the call.
     /// > 
-    /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+    /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+    /// > on space; NOT_FOUND when there is no drain to cancel.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -27,6 +27,51 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
+/// The reason why an item is in the trash.
+public nonisolated enum Blocktree_V1_TrashItemKind: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// Unknown, because an earlier release has stored or listed the item. It may be a version of the file with its name.
+  case unspecified // = 0
+
+  /// The file or directory was removed, or an unrelated one has taken its name.
+  case removed // = 1
+
+  /// The item is the former content of a file.
+  case version // = 2
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .removed
+    case 2: self = .version
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .removed: return 1
+    case .version: return 2
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_TrashItemKind] = [
+    .unspecified,
+    .removed,
+    .version,
+  ]
+
+}
+
 /// How a write treats an existing file.
 public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
@@ -938,9 +983,9 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
 /// It stays in its directory under another name, which only List with `trash` shows. With that name, the item can be
 /// read, restored by Rename, and deleted by Remove. Clients cannot create files with such names.
 ///
-/// If there is a file with the item's former name, the item is a former version of that file. To read or restore the
-/// version, a caller must be permitted to read the present file. A restored version gets the access rules of the present
-/// file.
+/// A removed file keeps its own access rules. A former version belongs to a file, and is renamed along with it. To read
+/// or restore a version, a caller must be permitted to read both the version and its file. A restored version gets the
+/// access rules and keys of its file, except for principals who could not read the version.
 public nonisolated struct Blocktree_V1_TrashItem: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -957,6 +1002,18 @@ public nonisolated struct Blocktree_V1_TrashItem: Sendable {
 
   /// Time when the item will be deleted, unless the trash rule changes.
   public var keptUntilNs: Int64 = 0
+
+  /// Whether the item is a removed file or a former version.
+  public var kind: Blocktree_V1_TrashItemKind = .unspecified
+
+  /// For a version: the present name of its file in the same directory, which may be a name in the trash. Empty if the
+  /// version has stayed behind. Then only its owner and the holders of the directory's key can use it, and it is
+  /// restored with permissions for its owner alone.
+  public var versionOf: String = String()
+
+  /// With `with_info`: whether the file was written after it went to the trash, through another name or while it was
+  /// open.
+  public var isChanged: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1565,6 +1622,19 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
     get {_storage._isFirstAttempt}
     set {_uniqueStorage()._isFirstAttempt = newValue}
   }
+
+  /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. At a limit on space
+  /// or on a full disk, the process deletes items in the trash only if this many bytes fit then. A write without this
+  /// field, or with more data than announced, displaces only the caller's own items. A wrong size is not an error.
+  /// Earlier releases ignore this field.
+  public var announcedByteCount: UInt64 {
+    get {_storage._announcedByteCount ?? 0}
+    set {_uniqueStorage()._announcedByteCount = newValue}
+  }
+  /// Returns true if `announcedByteCount` has been explicitly set.
+  public var hasAnnouncedByteCount: Bool {_storage._announcedByteCount != nil}
+  /// Clears the value of `announcedByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearAnnouncedByteCount() {_uniqueStorage()._announcedByteCount = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2223,72 +2293,95 @@ public nonisolated struct Blocktree_V1_RemovedFile: Sendable {
 }
 
 /// Asks to remove a name.
-public nonisolated struct Blocktree_V1_RemoveRequest: Sendable {
+public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The path. A symbolic link at the end is not followed.
-  public var path: String = String()
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
 
   /// The expected type.
-  public var kind: Blocktree_V1_RemoveKind = .unspecified
+  public var kind: Blocktree_V1_RemoveKind {
+    get {_storage._kind}
+    set {_uniqueStorage()._kind = newValue}
+  }
 
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
-    get {_operation ?? Blocktree_V1_OperationId()}
-    set {_operation = newValue}
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {self._operation != nil}
+  public var hasOperation: Bool {_storage._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {self._operation = nil}
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
 
   /// The file, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
-    get {_known ?? Blocktree_V1_KnownFile()}
-    set {_known = newValue}
+    get {_storage._known ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._known = newValue}
   }
   /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {self._known != nil}
+  public var hasKnown: Bool {_storage._known != nil}
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {self._known = nil}
+  public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
   /// Whether to move the file to the trash, if the owner of the directory has set a trash rule: see TrashRule.
   /// Credential files are always deleted. Earlier releases ignore this field, and delete the file.
-  public var toTrash: Bool = false
+  public var toTrash: Bool {
+    get {_storage._toTrash}
+    set {_uniqueStorage()._toTrash = newValue}
+  }
 
   /// Whether to move a directory to the trash together with its contents. Only with `to_trash`. The error is NOT_EMPTY
   /// if no trash rule applies, and NOT_EMPTY with the metadata "trash" if the caller may not remove all contents.
-  public var withContents: Bool = false
+  public var withContents: Bool {
+    get {_storage._withContents}
+    set {_uniqueStorage()._withContents = newValue}
+  }
 
   /// With `to_trash`: how many seconds to keep the file if no directory has a trash rule, at most 315,360,000 (ten
-  /// years). 0 to delete it. If this is not 0, files of up to 12 bytes are deleted everywhere, because they may be lock
-  /// files. Earlier releases ignore this field, and delete the file if no directory has a trash rule.
-  public var keptSeconds: UInt32 = 0
+  /// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12
+  /// bytes. Earlier releases ignore this field, and delete the file if no directory has a trash rule.
+  public var keptSeconds: UInt32 {
+    get {_storage._keptSeconds}
+    set {_uniqueStorage()._keptSeconds = newValue}
+  }
 
   /// For UNCHANGED: the file that the caller expects to remove.
   public var expected: Blocktree_V1_RemovedFile {
-    get {_expected ?? Blocktree_V1_RemovedFile()}
-    set {_expected = newValue}
+    get {_storage._expected ?? Blocktree_V1_RemovedFile()}
+    set {_uniqueStorage()._expected = newValue}
   }
   /// Returns true if `expected` has been explicitly set.
-  public var hasExpected: Bool {self._expected != nil}
+  public var hasExpected: Bool {_storage._expected != nil}
   /// Clears the value of `expected`. Subsequent reads from it will return its default value.
-  public mutating func clearExpected() {self._expected = nil}
+  public mutating func clearExpected() {_uniqueStorage()._expected = nil}
 
-  /// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file was
-  /// created less than this many seconds ago, has at most 12 bytes, or has other names. For programs that do not know
-  /// about the trash. Earlier releases ignore this field, and delete the file.
-  public var minimumAgeSeconds: UInt32 = 0
+  /// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file is a
+  /// lock file, has other names, or was created less than this many seconds ago and has no versions. For programs that
+  /// do not know about the trash. Earlier releases ignore this field, and delete the file.
+  public var minimumAgeSeconds: UInt32 {
+    get {_storage._minimumAgeSeconds}
+    set {_uniqueStorage()._minimumAgeSeconds = newValue}
+  }
+
+  /// Whether to delete the file's former versions if the file is deleted. Otherwise they stay behind: see TrashItem.
+  /// Earlier releases ignore this field.
+  public var withVersions: Bool {
+    get {_storage._withVersions}
+    set {_uniqueStorage()._withVersions = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _operation: Blocktree_V1_OperationId? = nil
-  fileprivate var _known: Blocktree_V1_KnownFile? = nil
-  fileprivate var _expected: Blocktree_V1_RemovedFile? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Answers Remove.
@@ -2689,6 +2782,13 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
 
   /// The limits on space that cover the path or the caller, innermost directory first. Empty from earlier releases.
   public var limits: [Blocktree_V1_SpaceLimit] = []
+
+  /// Number of items in the trash that were deleted before their time to make room. The count returns to 0 after seven
+  /// days without such a deletion. 0 if the process does not know.
+  public var earlyDeletedItems: UInt64 = 0
+
+  /// Time of the last of these deletions; 0 if `early_deleted_items` is 0.
+  public var lastEarlyDeletionNs: Int64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3707,6 +3807,9 @@ public nonisolated struct Blocktree_V1_Task: Sendable {
   /// Why the task is waiting, or which data it could not process, for people. Empty if there is no problem.
   public var problem: String = String()
 
+  /// For a drain: the limits on space that end or change with it, one sentence for each, for people. At most 1,024.
+  public var notes: [String] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -3858,6 +3961,10 @@ public nonisolated struct Blocktree_V1_LeaseRecall: Sendable {
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
+
+nonisolated extension Blocktree_V1_TrashItemKind: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TRASH_ITEM_KIND_UNSPECIFIED\0\u{1}TRASH_ITEM_KIND_REMOVED\0\u{1}TRASH_ITEM_KIND_VERSION\0")
+}
 
 nonisolated extension Blocktree_V1_WriteMode: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0WRITE_MODE_UNSPECIFIED\0\u{1}WRITE_MODE_REPLACE\0\u{1}WRITE_MODE_CREATE\0\u{1}WRITE_MODE_AT_OFFSET\0\u{1}WRITE_MODE_APPEND\0\u{1}WRITE_MODE_COPY\0\u{1}WRITE_MODE_REPLACE_UNCHANGED\0\u{1}WRITE_MODE_ENLARGE\0")
@@ -4436,7 +4543,7 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TrashItem"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}original_name\0\u{3}removed_ns\0\u{3}kept_until_ns\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}original_name\0\u{3}removed_ns\0\u{3}kept_until_ns\0\u{1}kind\0\u{3}version_of\0\u{3}is_changed\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4448,6 +4555,9 @@ nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularStringField(value: &self.originalName) }()
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.removedNs) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.keptUntilNs) }()
+      case 5: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.versionOf) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.isChanged) }()
       default: break
       }
     }
@@ -4466,6 +4576,15 @@ nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtob
     if self.keptUntilNs != 0 {
       try visitor.visitSingularInt64Field(value: self.keptUntilNs, fieldNumber: 4)
     }
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 5)
+    }
+    if !self.versionOf.isEmpty {
+      try visitor.visitSingularStringField(value: self.versionOf, fieldNumber: 6)
+    }
+    if self.isChanged != false {
+      try visitor.visitSingularBoolField(value: self.isChanged, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4474,6 +4593,9 @@ nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtob
     if lhs.originalName != rhs.originalName {return false}
     if lhs.removedNs != rhs.removedNs {return false}
     if lhs.keptUntilNs != rhs.keptUntilNs {return false}
+    if lhs.kind != rhs.kind {return false}
+    if lhs.versionOf != rhs.versionOf {return false}
+    if lhs.isChanged != rhs.isChanged {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5060,7 +5182,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5082,6 +5204,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _replacedToTrash: Bool = false
     var _keptSeconds: UInt32 = 0
     var _isFirstAttempt: Bool = false
+    var _announcedByteCount: UInt64? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5111,6 +5234,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _replacedToTrash = source._replacedToTrash
       _keptSeconds = source._keptSeconds
       _isFirstAttempt = source._isFirstAttempt
+      _announcedByteCount = source._announcedByteCount
     }
   }
 
@@ -5148,6 +5272,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 45: try { try decoder.decodeSingularBoolField(value: &_storage._replacedToTrash) }()
         case 46: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
         case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
+        case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
         default: break
         }
       }
@@ -5217,6 +5342,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       if _storage._isFirstAttempt != false {
         try visitor.visitSingularBoolField(value: _storage._isFirstAttempt, fieldNumber: 47)
       }
+      try { if let v = _storage._announcedByteCount {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 48)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5245,6 +5373,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
         if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
         if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
+        if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -6208,73 +6337,132 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0")
+
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _kind: Blocktree_V1_RemoveKind = .unspecified
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _known: Blocktree_V1_KnownFile? = nil
+    var _toTrash: Bool = false
+    var _withContents: Bool = false
+    var _keptSeconds: UInt32 = 0
+    var _expected: Blocktree_V1_RemovedFile? = nil
+    var _minimumAgeSeconds: UInt32 = 0
+    var _withVersions: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _kind = source._kind
+      _operation = source._operation
+      _known = source._known
+      _toTrash = source._toTrash
+      _withContents = source._withContents
+      _keptSeconds = source._keptSeconds
+      _expected = source._expected
+      _minimumAgeSeconds = source._minimumAgeSeconds
+      _withVersions = source._withVersions
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._known) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.toTrash) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.withContents) }()
-      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.keptSeconds) }()
-      case 8: try { try decoder.decodeSingularMessageField(value: &self._expected) }()
-      case 9: try { try decoder.decodeSingularUInt32Field(value: &self.minimumAgeSeconds) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._kind) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._toTrash) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._withContents) }()
+        case 7: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._expected) }()
+        case 9: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
+        default: break
+        }
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
-    }
-    if self.kind != .unspecified {
-      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 2)
-    }
-    try { if let v = self._operation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    try { if let v = self._known {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    if self.toTrash != false {
-      try visitor.visitSingularBoolField(value: self.toTrash, fieldNumber: 5)
-    }
-    if self.withContents != false {
-      try visitor.visitSingularBoolField(value: self.withContents, fieldNumber: 6)
-    }
-    if self.keptSeconds != 0 {
-      try visitor.visitSingularUInt32Field(value: self.keptSeconds, fieldNumber: 7)
-    }
-    try { if let v = self._expected {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    } }()
-    if self.minimumAgeSeconds != 0 {
-      try visitor.visitSingularUInt32Field(value: self.minimumAgeSeconds, fieldNumber: 9)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if _storage._kind != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._kind, fieldNumber: 2)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._known {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._toTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._toTrash, fieldNumber: 5)
+      }
+      if _storage._withContents != false {
+        try visitor.visitSingularBoolField(value: _storage._withContents, fieldNumber: 6)
+      }
+      if _storage._keptSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 7)
+      }
+      try { if let v = _storage._expected {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      if _storage._minimumAgeSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 9)
+      }
+      if _storage._withVersions != false {
+        try visitor.visitSingularBoolField(value: _storage._withVersions, fieldNumber: 10)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_RemoveRequest, rhs: Blocktree_V1_RemoveRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.kind != rhs.kind {return false}
-    if lhs._operation != rhs._operation {return false}
-    if lhs._known != rhs._known {return false}
-    if lhs.toTrash != rhs.toTrash {return false}
-    if lhs.withContents != rhs.withContents {return false}
-    if lhs.keptSeconds != rhs.keptSeconds {return false}
-    if lhs._expected != rhs._expected {return false}
-    if lhs.minimumAgeSeconds != rhs.minimumAgeSeconds {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._kind != rhs_storage._kind {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._known != rhs_storage._known {return false}
+        if _storage._toTrash != rhs_storage._toTrash {return false}
+        if _storage._withContents != rhs_storage._withContents {return false}
+        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
+        if _storage._expected != rhs_storage._expected {return false}
+        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
+        if _storage._withVersions != rhs_storage._withVersions {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6748,7 +6936,7 @@ nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message,
 
 nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatFilesystemResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0\u{3}early_deleted_items\0\u{3}last_early_deletion_ns\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6767,6 +6955,8 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
       case 9: try { try decoder.decodeSingularUInt64Field(value: &self.trashBytes) }()
       case 10: try { try decoder.decodeSingularUInt64Field(value: &self.trashItems) }()
       case 11: try { try decoder.decodeRepeatedMessageField(value: &self.limits) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self.earlyDeletedItems) }()
+      case 13: try { try decoder.decodeSingularInt64Field(value: &self.lastEarlyDeletionNs) }()
       default: break
       }
     }
@@ -6806,6 +6996,12 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if !self.limits.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.limits, fieldNumber: 11)
     }
+    if self.earlyDeletedItems != 0 {
+      try visitor.visitSingularUInt64Field(value: self.earlyDeletedItems, fieldNumber: 12)
+    }
+    if self.lastEarlyDeletionNs != 0 {
+      try visitor.visitSingularInt64Field(value: self.lastEarlyDeletionNs, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6821,6 +7017,8 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if lhs.trashBytes != rhs.trashBytes {return false}
     if lhs.trashItems != rhs.trashItems {return false}
     if lhs.limits != rhs.limits {return false}
+    if lhs.earlyDeletedItems != rhs.earlyDeletedItems {return false}
+    if lhs.lastEarlyDeletionNs != rhs.lastEarlyDeletionNs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8374,7 +8572,7 @@ nonisolated extension Blocktree_V1_ListTasksResponse: SwiftProtobuf.Message, Swi
 
 nonisolated extension Blocktree_V1_Task: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".Task"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}path\0\u{3}file_id\0\u{3}started_ns\0\u{1}state\0\u{3}inodes_done\0\u{3}inodes_total\0\u{3}bytes_done\0\u{3}bytes_total\0\u{1}step\0\u{1}problem\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}path\0\u{3}file_id\0\u{3}started_ns\0\u{1}state\0\u{3}inodes_done\0\u{3}inodes_total\0\u{3}bytes_done\0\u{3}bytes_total\0\u{1}step\0\u{1}problem\0\u{1}notes\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8394,6 +8592,7 @@ nonisolated extension Blocktree_V1_Task: SwiftProtobuf.Message, SwiftProtobuf._M
       case 10: try { try decoder.decodeSingularUInt64Field(value: &self.bytesTotal) }()
       case 11: try { try decoder.decodeSingularStringField(value: &self.step) }()
       case 12: try { try decoder.decodeSingularStringField(value: &self.problem) }()
+      case 13: try { try decoder.decodeRepeatedStringField(value: &self.notes) }()
       default: break
       }
     }
@@ -8440,6 +8639,9 @@ nonisolated extension Blocktree_V1_Task: SwiftProtobuf.Message, SwiftProtobuf._M
     if !self.problem.isEmpty {
       try visitor.visitSingularStringField(value: self.problem, fieldNumber: 12)
     }
+    if !self.notes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.notes, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8456,6 +8658,7 @@ nonisolated extension Blocktree_V1_Task: SwiftProtobuf.Message, SwiftProtobuf._M
     if lhs.bytesTotal != rhs.bytesTotal {return false}
     if lhs.step != rhs.step {return false}
     if lhs.problem != rhs.problem {return false}
+    if lhs.notes != rhs.notes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -520,9 +520,24 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
   /// The attributes, sorted by name. Names are unique.
   public var attributes: [Blocktree_V1_ExtendedAttribute] = []
 
+  /// A file's former versions, at most 256. Each is an entry ".trash-TIME-SECONDS-NUMBER-NAME" beside the file, where
+  /// NAME is the file's name. The list has 16 bytes for each: TIME (8), SECONDS (4) and NUMBER (4), big-endian. If it is
+  /// absent, the file's versions are the items with its name and owner whose NUMBER has eight digits. Earlier releases
+  /// ignore this field. If they drop it, the versions stay behind: see TrashItem.
+  public var versions: Data {
+    get {_versions ?? Data()}
+    set {_versions = newValue}
+  }
+  /// Returns true if `versions` has been explicitly set.
+  public var hasVersions: Bool {self._versions != nil}
+  /// Clears the value of `versions`. Subsequent reads from it will return its default value.
+  public mutating func clearVersions() {self._versions = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
+
+  fileprivate var _versions: Data? = nil
 }
 
 /// An extended attribute.
@@ -618,6 +633,10 @@ public nonisolated struct Blocktree_V1_TrashRule: Sendable {
   public var hasKeptSeconds: Bool {self._keptSeconds != nil}
   /// Clears the value of `keptSeconds`. Subsequent reads from it will return its default value.
   public mutating func clearKeptSeconds() {self._keptSeconds = nil}
+
+  /// Whether this is a copy of the rule above, which the parent cluster maintains for the processes of a delegated
+  /// directory. These processes cannot read the directories above. Ignored in requests.
+  public var isInherited: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1316,7 +1335,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ExtendedAttributes"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0\u{1}versions\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1325,20 +1344,29 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.attributes) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self._versions) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.attributes.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.attributes, fieldNumber: 1)
     }
+    try { if let v = self._versions {
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 2)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ExtendedAttributes, rhs: Blocktree_V1_ExtendedAttributes) -> Bool {
     if lhs.attributes != rhs.attributes {return false}
+    if lhs._versions != rhs._versions {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1435,7 +1463,7 @@ nonisolated extension Blocktree_V1_UnixAttributes: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_TrashRule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TrashRule"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}kept_seconds\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}kept_seconds\0\u{3}is_inherited\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1444,6 +1472,7 @@ nonisolated extension Blocktree_V1_TrashRule: SwiftProtobuf.Message, SwiftProtob
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt32Field(value: &self._keptSeconds) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isInherited) }()
       default: break
       }
     }
@@ -1457,11 +1486,15 @@ nonisolated extension Blocktree_V1_TrashRule: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._keptSeconds {
       try visitor.visitSingularUInt32Field(value: v, fieldNumber: 1)
     } }()
+    if self.isInherited != false {
+      try visitor.visitSingularBoolField(value: self.isInherited, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_TrashRule, rhs: Blocktree_V1_TrashRule) -> Bool {
     if lhs._keptSeconds != rhs._keptSeconds {return false}
+    if lhs.isInherited != rhs.isInherited {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -734,6 +734,10 @@ public nonisolated struct Blocktree_V1_KeepLocksRequest: Sendable {
   /// Openings that have ended, at most 1,024. Unknown ones are ignored.
   public var closed: [Data] = []
 
+  /// Files to look up for `not_open` in the answer, at most 1,024. Only for filesystem services at or above everything
+  /// that is stored here; other callers get PERMISSION_DENIED.
+  public var queried: [Blocktree_V1_FileId] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -776,6 +780,9 @@ public nonisolated struct Blocktree_V1_KeepLocksResponse: Sendable {
 
   /// How long the other leases last, in milliseconds from when the request was sent.
   public var leaseMs: UInt32 = 0
+
+  /// The files in `queried` that no client has open. Empty from earlier releases.
+  public var notOpen: [Blocktree_V1_FileId] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1170,6 +1177,11 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Whether to return the limits on space that the caller takes over. A filesystem service of a cluster above gets all
+  /// limits. A process with the service "sector" whose credential this cluster stores gets the limit of its directory,
+  /// and the limits of owners. All other callers get PERMISSION_DENIED.
+  public var withLimits: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1256,6 +1268,19 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   public var formatLevel: UInt32 {
     get {_storage._formatLevel}
     set {_uniqueStorage()._formatLevel = newValue}
+  }
+
+  /// The limits that `with_limits` has requested, without the space in use. At most 1,024. They include all changes that
+  /// were acknowledged before the call.
+  public var limits: [Blocktree_V1_SpaceLimit] {
+    get {_storage._limits}
+    set {_uniqueStorage()._limits = newValue}
+  }
+
+  /// Whether `limits` is set. False from earlier releases, which ignore `with_limits`.
+  public var listsLimits: Bool {
+    get {_storage._listsLimits}
+    set {_uniqueStorage()._listsLimits = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2330,7 +2355,7 @@ nonisolated extension Blocktree_V1_FileLock: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Blocktree_V1_KeepLocksRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".KeepLocksRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holders\0\u{1}opened\0\u{1}closed\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holders\0\u{1}opened\0\u{1}closed\0\u{1}queried\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2341,6 +2366,7 @@ nonisolated extension Blocktree_V1_KeepLocksRequest: SwiftProtobuf.Message, Swif
       case 1: try { try decoder.decodeRepeatedBytesField(value: &self.holders) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.opened) }()
       case 3: try { try decoder.decodeRepeatedBytesField(value: &self.closed) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.queried) }()
       default: break
       }
     }
@@ -2356,6 +2382,9 @@ nonisolated extension Blocktree_V1_KeepLocksRequest: SwiftProtobuf.Message, Swif
     if !self.closed.isEmpty {
       try visitor.visitRepeatedBytesField(value: self.closed, fieldNumber: 3)
     }
+    if !self.queried.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.queried, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2363,6 +2392,7 @@ nonisolated extension Blocktree_V1_KeepLocksRequest: SwiftProtobuf.Message, Swif
     if lhs.holders != rhs.holders {return false}
     if lhs.opened != rhs.opened {return false}
     if lhs.closed != rhs.closed {return false}
+    if lhs.queried != rhs.queried {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2409,7 +2439,7 @@ nonisolated extension Blocktree_V1_OpenInode: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".KeepLocksResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}lost\0\u{3}lease_ms\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}lost\0\u{3}lease_ms\0\u{3}not_open\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2419,6 +2449,7 @@ nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, Swi
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedBytesField(value: &self.lost) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.leaseMs) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.notOpen) }()
       default: break
       }
     }
@@ -2431,12 +2462,16 @@ nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, Swi
     if self.leaseMs != 0 {
       try visitor.visitSingularUInt32Field(value: self.leaseMs, fieldNumber: 2)
     }
+    if !self.notOpen.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.notOpen, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_KeepLocksResponse, rhs: Blocktree_V1_KeepLocksResponse) -> Bool {
     if lhs.lost != rhs.lost {return false}
     if lhs.leaseMs != rhs.leaseMs {return false}
+    if lhs.notOpen != rhs.notOpen {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3057,18 +3092,29 @@ nonisolated extension Blocktree_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.withLimits) }()
+      default: break
+      }
+    }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.withLimits != false {
+      try visitor.visitSingularBoolField(value: self.withLimits, fieldNumber: 1)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_SectorServiceStatusRequest, rhs: Blocktree_V1_SectorServiceStatusRequest) -> Bool {
+    if lhs.withLimits != rhs.withLimits {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3076,7 +3122,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3091,6 +3137,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _role: String = String()
     var _freeze: Blocktree_V1_FreezeState = .unspecified
     var _formatLevel: UInt32 = 0
+    var _limits: [Blocktree_V1_SpaceLimit] = []
+    var _listsLimits: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3113,6 +3161,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _role = source._role
       _freeze = source._freeze
       _formatLevel = source._formatLevel
+      _limits = source._limits
+      _listsLimits = source._listsLimits
     }
   }
 
@@ -3143,6 +3193,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 10: try { try decoder.decodeSingularStringField(value: &_storage._role) }()
         case 11: try { try decoder.decodeSingularEnumField(value: &_storage._freeze) }()
         case 12: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
+        case 13: try { try decoder.decodeRepeatedMessageField(value: &_storage._limits) }()
+        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._listsLimits) }()
         default: break
         }
       }
@@ -3191,6 +3243,12 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if _storage._formatLevel != 0 {
         try visitor.visitSingularUInt32Field(value: _storage._formatLevel, fieldNumber: 12)
       }
+      if !_storage._limits.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._limits, fieldNumber: 13)
+      }
+      if _storage._listsLimits != false {
+        try visitor.visitSingularBoolField(value: _storage._listsLimits, fieldNumber: 14)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3212,6 +3270,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._role != rhs_storage._role {return false}
         if _storage._freeze != rhs_storage._freeze {return false}
         if _storage._formatLevel != rhs_storage._formatLevel {return false}
+        if _storage._limits != rhs_storage._limits {return false}
+        if _storage._listsLimits != rhs_storage._listsLimits {return false}
         return true
       }
       if !storagesAreEqual {return false}

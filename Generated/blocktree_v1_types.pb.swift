@@ -146,6 +146,10 @@ public nonisolated struct Blocktree_V1_SpaceLimit: Sendable {
   /// does not apply.
   public var counting: Bool = false
 
+  /// The inode number of the limited directory, in the generation of the answering cluster. 0 for the limit of an owner,
+  /// for the limit of the directory that the cluster serves, and from earlier releases.
+  public var directoryInode: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   /// The files that the limit covers.
@@ -327,7 +331,7 @@ nonisolated extension Blocktree_V1_FileId: SwiftProtobuf.Message, SwiftProtobuf.
 
 nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SpaceLimit"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}owner\0\u{3}limit_bytes\0\u{3}used_bytes\0\u{1}counting\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}owner\0\u{3}limit_bytes\0\u{3}used_bytes\0\u{1}counting\0\u{3}directory_inode\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -354,6 +358,7 @@ nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProto
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.limitBytes) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.usedBytes) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.counting) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.directoryInode) }()
       default: break
       }
     }
@@ -384,6 +389,9 @@ nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProto
     if self.counting != false {
       try visitor.visitSingularBoolField(value: self.counting, fieldNumber: 5)
     }
+    if self.directoryInode != 0 {
+      try visitor.visitSingularUInt64Field(value: self.directoryInode, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -392,6 +400,7 @@ nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProto
     if lhs.limitBytes != rhs.limitBytes {return false}
     if lhs.usedBytes != rhs.usedBytes {return false}
     if lhs.counting != rhs.counting {return false}
+    if lhs.directoryInode != rhs.directoryInode {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -350,7 +350,8 @@ type ClusterServiceGetStatusResponse struct {
 	StoresSetAside []string `protobuf:"bytes,21,rep,name=stores_set_aside,json=storesSetAside,proto3" json:"stores_set_aside,omitempty"`
 	// The clock of the answering member, in milliseconds since 1970 UTC. 0 from earlier releases.
 	ClockMs int64 `protobuf:"varint,22,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
-	// The release of the answering member, such as "1.0.0", in at most 64 bytes. Empty from earlier releases.
+	// The release of the answering member, such as "1.1.0", in at most 64 bytes. Packaged programs append "+" and their
+	// commit. Empty from earlier releases.
 	Release string `protobuf:"bytes,23,opt,name=release,proto3" json:"release,omitempty"`
 	// The format level of the cluster, which says which formats it may store. A member that is behind may answer with an
 	// earlier level. 0 from earlier releases, which know only level 1.

@@ -199,7 +199,8 @@ type FilesystemServiceClient interface {
 	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
 	// accepts the call.
 	//
-	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+	// on space; NOT_FOUND when there is no drain to cancel.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Lists the background tasks for files and directories at or below a path. Only the leader knows their progress, so
 	// only the leader answers. Finished tasks stay in the list for a while. Only for the owner of the path and the owner
@@ -812,7 +813,8 @@ type FilesystemServiceServer interface {
 	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
 	// accepts the call.
 	//
-	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks; NOT_FOUND when there is no drain to cancel.
+	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
+	// on space; NOT_FOUND when there is no drain to cancel.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
 	// Lists the background tasks for files and directories at or below a path. Only the leader knows their progress, so
 	// only the leader answers. Finished tasks stay in the list for a while. Only for the owner of the path and the owner
