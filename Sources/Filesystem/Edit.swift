@@ -104,6 +104,8 @@ struct Edit: Sendable {
   var failsIfRemovingOpenFile = false
   /// The holder of leases that has requested all changes of this edit.
   var leaseHolder: LeaseHolderID?
+  /// The items in the trash that the commit may displace; nil for the default of ``effectiveRoomRequest``.
+  var roomRequest: RoomRequest?
   /// The new keys of directories and files that this edit rekeys.
   private var newKeys: [FileID: FileKey] = [:]
   /// Sessions of the completed operations, with their owners.
@@ -129,6 +131,19 @@ struct Edit: Sendable {
   }
 
   private var actingFor: TreePath? { Self.actingFor(self.caller, self.filesystem.identity.path) }
+
+  /// The items in the trash that the commit may displace. Inodes that the edit has read or changes are protected.
+  ///
+  /// By default, a client's edit is a complete change, and may displace all items. This process's own work, such as a
+  /// drain, takes many commits of which a later one may fail, so it displaces nothing.
+  var effectiveRoomRequest: RoomRequest {
+    var request =
+      self.roomRequest ?? RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .allItems)
+    request.protectedFiles.formUnion(self.drafts.keys)
+    request.protectedFiles.formUnion(self.directories.keys)
+    request.protectedFiles.formUnion(self.recordsRead.keys)
+    return request
+  }
 
   /// Records that this edit completes a principal's operation.
   mutating func complete(_ operation: OperationID, of principal: TreePath, about file: FileID?) {

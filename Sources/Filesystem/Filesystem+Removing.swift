@@ -98,7 +98,7 @@ extension Filesystem {
         return nil
       }
     }
-    if path.fileReference.isInTrash { await self.requestTrashScan() }
+    if path.fileReference.isInTrash { await self.trashKeeper.requestScan() }
     return item
   }
 

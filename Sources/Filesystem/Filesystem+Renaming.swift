@@ -97,7 +97,7 @@ extension Filesystem {
       }
     }
     guard let record else { throw .notFound }
-    if usesTrash { await self.requestTrashScan() }
+    if usesTrash { await self.trashKeeper.requestScan() }
     return self.info(of: record)
   }
 

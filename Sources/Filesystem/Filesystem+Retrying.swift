@@ -82,15 +82,15 @@ extension Filesystem {
     }
   }
 
-  /// Runs `body`, a commit, and runs it again while it exceeds a limit on space and `makeRoom` returns true.
+  /// Runs `body`, a commit, and runs it again while `makeRoom` returns true for its error.
   ///
   /// Retry here, because some callers do not retry, such as a long upload.
-  func retryingOverQuota<Value>(
-    _ body: () async throws(FilesystemError) -> Value, makeRoom: (ExceededQuota) async -> Bool
+  func retryingWithRoom<Value>(
+    _ body: () async throws(FilesystemError) -> Value, makeRoom: (FilesystemError) async -> Bool
   ) async throws(FilesystemError) -> Value {
     try await RetryBudget.share { budget async throws(FilesystemError) in
       try await Self.repeating(body) { error in
-        guard case .sector(.quotaExceeded(let refused)) = error, await makeRoom(refused) else { return false }
+        guard await makeRoom(error) else { return false }
         return await budget.beginRetry()
       }
     }

@@ -154,6 +154,8 @@ extension Filesystem {
     }
     change.finishTree()
     var edit = Edit(self, caller: request.caller)
+    // More writes may follow, as when a program copies a large file into a mounted folder.
+    edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .ownItems)
     if let lock { edit.requiredLocks = [lock] }
     if let identified = request.identifiedOperation {
       edit.complete(identified.id, of: identified.principal, about: state.fileID)

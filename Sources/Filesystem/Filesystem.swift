@@ -45,7 +45,10 @@ package final class Filesystem: Sendable {
   /// serve.
   let pendingCrossClusterInodes = CrossClusterInodeTable()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
-  let trashSearches = TrashSearches()
+  let roomSearches: RoomSearches = RoomSearches()
+  let fullDisk: FullDiskMonitor = FullDiskMonitor()
+  let earlyDeletions: EarlyDeletionLog = EarlyDeletionLog()
+  package var trashKeeper: TrashKeeper { TrashKeeper(filesystem: self) }
   let recentVersions = RecentVersions()
   let content: FileContentIO
   let signer: RecordSigner
@@ -455,6 +458,8 @@ package final class Filesystem: Sendable {
         outcomes.append(.failed(error))
       }
     }
+    // If a shared commit does not fit, its requests are retried one by one, and each makes its own room.
+    if outcomes.count > 1 { edit.roomRequest = RoomRequest(writer: nil, reach: .nothing) }
     let committed: [FileID: InodeRecord]
     do throws(FilesystemError) {
       guard let records = try await self.commit(&edit) else { return nil }
@@ -500,13 +505,12 @@ package final class Filesystem: Sendable {
       throw error
     }
     let final = edit
-    return try await self.retryingOverQuota { () async throws(FilesystemError) in
+    return try await self.retryingWithRoom { () async throws(FilesystemError) in
       try await self.commit(prepared, of: final)
-    } makeRoom: { refused in
-      // The trash of this cluster cannot make room in another one.
-      let file = prepared.commit.records.first?.fileID ?? prepared.commit.removals.first
-      guard file?.generation == self.sectors.generation else { return false }
-      return await self.makeRoom(for: refused)
+    } makeRoom: { error in
+      guard let member = self.member else { return false }
+      return await RoomMaker(filesystem: self, member: member)
+        .makeRoom(for: prepared.commit, final.effectiveRoomRequest, after: error)
     }
   }
 
@@ -547,8 +551,10 @@ package final class Filesystem: Sendable {
         for file in files { self.refusedOpenFileRemovals.note(file, at: self.now()) }
         return nil
       }
-      if case .diskFull(let freeBytes) = error, generation == self.sectors.generation, self.trashUsage.byteCount > 0 {
-        throw .diskFull(freeBytes: freeBytes, trashBytes: self.trashUsage.byteCount)
+      if case .diskFull(let freeBytes) = error, generation == self.sectors.generation,
+        self.trashKeeper.usage.byteCount > 0
+      {
+        throw .diskFull(freeBytes: freeBytes, trashBytes: self.trashKeeper.usage.byteCount)
       }
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }

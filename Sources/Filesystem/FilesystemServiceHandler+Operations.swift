@@ -233,7 +233,7 @@ extension FilesystemServiceHandler {
     }
     let info = try await self.filesystem.setAttributes(FileReference(request), follow: request.follow, change, asked)
     // Other members may now put files into the trash, so the cluster must know that a trash exists.
-    if change.trash?.keptSeconds ?? 0 > 0 { try? await self.filesystem.registerTrash() }
+    if change.trash?.keptSeconds ?? 0 > 0 { try? await self.filesystem.trashKeeper.register() }
     return info
   }
 
@@ -260,6 +260,10 @@ extension FilesystemServiceHandler {
       $0.generation = info.generation.rawValue
       $0.trashBytes = info.trashBytes
       $0.trashItems = info.trashItems
+      if let early = EarlyDeletionRecord(recentIn: self.filesystem) {
+        $0.earlyDeletedItems = early.itemCount
+        $0.lastEarlyDeletionNs = early.lastTime
+      }
       $0.limits = info.limits.map(Blocktree_V1_SpaceLimit.init)
     }
   }
@@ -338,6 +342,9 @@ extension FilesystemServiceHandler {
       var upload = try await self.filesystem.beginUpload(
         path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
+      // The zeros can end within a sector, which is stored then.
+      upload.announcedByteCount =
+        UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
       do throws(FilesystemError) {
         try await upload.append(Array(request.data))
         try await upload.append(zeros: request.zeros)

@@ -315,6 +315,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       var upload = try await self.filesystem.beginUpload(
         path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
+      if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
       do {
         // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
         if isForLeader, header.hasOperation { try await self.filesystem.requireLeading() }

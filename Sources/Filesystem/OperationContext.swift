@@ -19,6 +19,8 @@ package struct OperationContext: Sendable {
   /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
   /// request comes from a program that does not know about the trash.
   package var minimumAgeForTrash: UInt32 = 0
+  /// An item in the trash that uploads with this context must not displace, because it is being restored.
+  package var protectedFile: FileID?
 
   package init(caller: CallerIdentity, operation: OperationID? = nil) {
     self.caller = caller

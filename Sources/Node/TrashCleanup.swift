@@ -3,6 +3,7 @@
 internal import Filesystem
 internal import Logging
 internal import ServiceLifecycle
+internal import Trust
 
 /// Counts the files in the cluster's trash, and removes those whose time is over, while this process leads the cluster.
 struct TrashCleanup: ServiceLifecycle.Service {
@@ -11,8 +12,13 @@ struct TrashCleanup: ServiceLifecycle.Service {
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
-      await self.filesystem.runTrashCleanup { count in
+      await self.filesystem.trashKeeper.run { count in
         self.logger.info("deleted expired files from the trash", metadata: ["count": "\(count)"])
+      } reportEarly: { deletion in
+        var metadata: Logger.Metadata = ["count": "\(deletion.itemCount)"]
+        metadata["reason"] = .string(deletion.limit.map { "the limit for \($0) is reached" } ?? "the disk is full")
+        metadata["writer"] = deletion.writer.map { .string($0.description) }
+        self.logger.notice("deleted files from the trash early to make room", metadata: metadata)
       }
     }
   }

@@ -61,7 +61,7 @@ package struct ExceededQuota: Hashable, Sendable {
   }
 
   /// The scope of the limit, in the cluster that has refused the change.
-  fileprivate var scope: QuotaScope {
+  package var scope: QuotaScope {
     if let directory { return .directory(directory.inode.rawValue) }
     return self.isForOwner ? .owner(Array(self.path.utf8)) : .store
   }
@@ -127,34 +127,36 @@ extension SectorCluster {
     }
   }
 
-  /// How many bytes to free before a change that a limit has refused would be accepted; 0 if it would be accepted now.
-  package func missingByteCount(for refused: ExceededQuota) async throws(SectorError) -> UInt64 {
-    guard let quota = try await self.quotas().first(where: { $0.scope == refused.scope }) else { return 0 }
-    let (needed, hasOverflown) = quota.used.addingReportingOverflow(refused.growth)
-    return hasOverflown ? .max : needed - min(needed, quota.limit)
+  /// The bytes that a commit would add to each limit; negative where it frees space.
+  package func quotaGrowth(
+    storing records: [InodeRecord], removing removals: Set<FileID>
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    var changes: [(inode: UInt64, new: CountedInode?)] = records.map { ($0.fileID.inode.rawValue, CountedInode($0)) }
+    for file in removals { changes.append((file.inode.rawValue, nil)) }
+    try await self.waitUntilCurrent()
+    return try await self.quotaGrowth(changes)
   }
 
-  /// How many names of an inode must be deleted before it no longer counts towards an exceeded limit.
-  ///
-  /// - Returns: nil if deleting them frees nothing, because another cluster stores the inode, or because it is open.
-  ///   Only the leader knows open files.
-  package func nameCountToFree(_ record: InodeRecord, for refused: ExceededQuota) async throws(SectorError) -> Int? {
-    guard record.fileID.generation == self.generation else { return nil }
-    let parents = record.links.part.parents
-    var count = parents.count
-    if count > 1, refused.directory != nil {
-      // A name outside of the limited directory does not count, even if it remains.
-      for parent in parents {
-        let quotas = try await self.possiblyStaleQuotas(covering: parent, owner: nil)
-        if !quotas.contains(where: { $0.scope == refused.scope }) { count -= 1 }
-      }
+  /// The change for each limit if an inode keeps only the names in these directories. Without any, it is deleted.
+  package func quotaGrowth(
+    of inode: DeletableInode, keepingNamesIn directories: [FileID]
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    let parents: [UInt64] = directories.filter { $0.generation == self.generation }.map(\.inode.rawValue)
+    let kept = CountedInode(inode: inode.counted.inode, parents: parents, usage: inode.counted.usage)
+    return try await self.quotaGrowth([(kept.inode, directories.isEmpty ? nil : kept)])
+  }
+
+  private func quotaGrowth(
+    _ changes: [(inode: UInt64, new: CountedInode?)]
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    let store = self.store
+    guard store.hasQuotas else { return [:] }
+    do throws(StoreError) {
+      if store.canCheckQuotasWithoutDisk(changes) { return try store.quotaGrowth(changes) }
+      return try await store.runOnReaderThread { () throws(StoreError) in try store.quotaGrowth(changes) }
+    } catch {
+      throw self.error(error)
     }
-    // An open file still counts after it has lost its last name.
-    if count == parents.count, record.attributes.part.type == .file {
-      let now = self.monotonicNow()
-      if self.state.withLock({ $0.openInodes.isOpen(record.fileID.inode, at: now) }) { return nil }
-    }
-    return max(count, 1)
   }
 
   /// Limits the space for everything below a directory, or removes that limit. Durable on return.

@@ -24,9 +24,6 @@ package struct SectorStatus: Hashable, Sendable {
 }
 
 extension SectorCluster {
-  /// Whether this member's disk has no room for changes that need space.
-  package var isDiskFull: Bool { self.store.diskSpaceStatus.refusesGrowingChanges }
-
   /// How many changes this member has refused, as the leader, because its disk had no space for them. A disk can have
   /// space for small changes, but not for large ones.
   package var spaceRefusalCount: Int { self.store.spaceRefusalCount }

@@ -178,11 +178,11 @@ struct RetryBudgetTests {
       var attemptCount = 0
       do throws(FilesystemError) {
         try await RetryBudget.begin(retriesMax: 3) { () async throws(FilesystemError) in
-          try await filesystem.retryingOverQuota { () async throws(FilesystemError) -> Void in
+          try await filesystem.retryingWithRoom { () async throws(FilesystemError) -> Void in
             attemptCount += 1
             throw refusal
           } makeRoom: { refused in
-            refused == quota && makesRoom
+            refused == refusal && makesRoom
           }
         }
         Issue.record("The commit succeeded.")

@@ -216,7 +216,7 @@ struct SpaceLimitTests {
       let now = ContinuousClock.now
       try await domain.withGroup(uptime: { now }) { group in
         let filesystem = try await domain.filesystem(group)
-        try #require(filesystem.trashRecord != nil)
+        try #require(filesystem.trashKeeper.record != nil)
         try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(4)) }
         let entries = try await filesystem.list(
           path("/home"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
@@ -333,10 +333,12 @@ struct SpaceLimitTests {
         try await filesystem.put("/shared/\(name)", Self.bytes(3), as: request)
         _ = try await filesystem.remove(path("/shared/\(name)"), expecting: .any, keeping: .withContents, request)
       }
-      // Otherwise, many older files of others would hide those of the owner.
-      var scan = TrashScan(filesystem, try #require(filesystem.trashRecord).clock)
-      let found = try await scan.oldestItems(below: filesystem.homeDirectory, ofOwner: "/ann")
-      #expect(found.compactMap { TrashName($0.entry.name)?.original.description } == ["own"])
+      // Otherwise, many older files of other owners would hide those of the owner.
+      var shortage = Shortage()
+      shortage.set(.quota(.owner(path("/ann").bytes)), missing: 1)
+      var search = EvictionSearch(filesystem, for: shortage, writer: nil, timeout: .seconds(600))
+      try await search.run()
+      #expect(search.otherItems.oldest.compactMap { TrashName($0.entry.name)?.original.description } == ["own"])
       try await filesystem.put("/shared/new", Self.bytes(4), as: Self.ann)
       let entries = try await filesystem.list(
         path("/shared"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
@@ -360,5 +362,5 @@ extension SectorCluster {
 
 extension Filesystem {
   /// A node does this when it sets the time for which removed files are kept.
-  fileprivate func registerTrashIgnoringErrors() async { try? await self.registerTrash() }
+  fileprivate func registerTrashIgnoringErrors() async { try? await self.trashKeeper.register() }
 }

@@ -306,22 +306,22 @@ struct TrashTests {
     try await InProcessDomain.withClock { clock, filesystem in
       try await filesystem.makeDirectory("/a")
       try await filesystem.keep("/a", for: Self.month)
-      #expect(try await filesystem.scanTrash(elapsed: nil) == nil)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: nil) == nil)
       for directory in ["/a/old", "/a/old/sub", "/a/present"] { try await filesystem.makeDirectory(directory) }
       for number in 0..<100 { try await filesystem.put("/a/old/sub/\(number)", [UInt8](repeating: 1, count: 5_000)) }
       for file in ["/a/file", "/a/old/file", "/a/present/file"] { try await filesystem.put(file, [1]) }
       let before = try await filesystem.statFilesystem(.root, for: InProcessDomain.owner).usedInodes
       for file in ["/a/old/file", "/a/old", "/a/present/file"] { _ = try await filesystem.discard(file) }
-      let first = try #require(try await filesystem.scanTrash(elapsed: nil))
+      let first = try #require(try await filesystem.trashKeeper.scan(elapsed: nil))
       #expect(first.itemCount == 3 && first.removedCount == 0 && first.shortestRetentionSeconds == Self.month)
       let usage = try await filesystem.statFilesystem(.root, for: InProcessDomain.owner)
       #expect(usage.trashItems == 3 && usage.trashBytes > 100 * 8_192 && usage.trashBytes < 100 * 8_192 + 50_000)
 
       clock.advance(seconds: 20 * 86_400)
       _ = try await filesystem.discard("/a/file")
-      #expect(try await filesystem.scanTrash(elapsed: 20 * 86_400)?.removedCount == 0)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 20 * 86_400)?.removedCount == 0)
       clock.advance(seconds: 11 * 86_400)
-      let last = try #require(try await filesystem.scanTrash(elapsed: 11 * 86_400))
+      let last = try #require(try await filesystem.trashKeeper.scan(elapsed: 11 * 86_400))
       #expect(last.removedCount == 2 && last.itemCount == 1)
       #expect(try await filesystem.trashed("/a").compactMap(\.trash?.nameInDirectory.original.description) == ["file"])
       #expect(try await filesystem.names("/a") == ["present"])
@@ -343,13 +343,13 @@ struct TrashTests {
       try await filesystem.keep("/b", for: 0)
       #expect(try await filesystem.trashed("/a").first?.trash?.keptSeconds == 7_200)
       #expect(try await filesystem.trashed("/b").first?.trash?.keptSeconds == 3_600)
-      _ = try await filesystem.scanTrash(elapsed: nil)
+      _ = try await filesystem.trashKeeper.scan(elapsed: nil)
       clock.advance(seconds: 3_600)
-      #expect(try await filesystem.scanTrash(elapsed: 3_600)?.removedCount == 1)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 3_600)?.removedCount == 1)
       #expect(try await filesystem.trashed("/b").isEmpty)
       #expect(try await filesystem.trashed("/a").count == 1)
       clock.advance(seconds: 3_600)
-      #expect(try await filesystem.scanTrash(elapsed: 3_600)?.removedCount == 1)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 3_600)?.removedCount == 1)
     }
   }
 
@@ -359,19 +359,19 @@ struct TrashTests {
       try await filesystem.keep("/", for: Self.month)
       try await filesystem.put("/before", [1])
       _ = try await filesystem.discard("/before")
-      _ = try await filesystem.scanTrash(elapsed: nil)
+      _ = try await filesystem.trashKeeper.scan(elapsed: nil)
       // The clock is ten years ahead for a minute.
       clock.advance(seconds: 3_650 * 86_400)
-      #expect(try await filesystem.scanTrash(elapsed: 60)?.removedCount == 0)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 60)?.removedCount == 0)
       try await filesystem.put("/meanwhile", [1])
       _ = try await filesystem.discard("/meanwhile")
       clock.advance(seconds: -3_650 * 86_400)
-      #expect(try await filesystem.scanTrash(elapsed: 60)?.itemCount == 2)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 60)?.itemCount == 2)
       clock.advance(seconds: 10 * 86_400)
-      #expect(try await filesystem.scanTrash(elapsed: 10 * 86_400)?.itemCount == 2)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 10 * 86_400)?.itemCount == 2)
       // The file removed during that minute does not stay for ten years.
       clock.advance(seconds: 31 * 86_400)
-      #expect(try await filesystem.scanTrash(elapsed: 31 * 86_400)?.itemCount == 0)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 31 * 86_400)?.itemCount == 0)
     }
   }
 
@@ -384,7 +384,7 @@ struct TrashTests {
         _ = try await filesystem.truncate(path(name), to: TreeShape.fileByteCountMax, filesystem.asOwner)
         _ = try await filesystem.discard(name)
       }
-      let scan = try #require(try await filesystem.scanTrash(elapsed: nil))
+      let scan = try #require(try await filesystem.trashKeeper.scan(elapsed: nil))
       #expect(scan.itemCount == 2 && scan.byteCount == 0)
     }
   }
@@ -398,7 +398,7 @@ struct TrashTests {
       let item = try #require(try await filesystem.discard("/a"))
       try await filesystem.condemn(item)
       #expect(try await filesystem.trashed("/").isEmpty)
-      #expect(try await filesystem.scanTrash(elapsed: nil)?.removedCount == 1)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: nil)?.removedCount == 1)
       let root = filesystem.homeDirectory
       #expect(try await filesystem.newestEntries(in: root) { $0.name.isInTrash }?.isEmpty == true)
     }
@@ -441,7 +441,7 @@ struct TrashTests {
         try await filesystem.put(file, [1])
         #expect(try await filesystem.discard(file) != nil)
       }
-      #expect(try await filesystem.scanTrash(elapsed: nil)?.itemCount == 2)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: nil)?.itemCount == 2)
       let direct = try #require(try await filesystem.trashed("/site").first?.name)
       try await filesystem.move("/site/\(direct)", to: "/site/file")
       #expect(try await filesystem.get("/site/file") == [1])
@@ -451,7 +451,7 @@ struct TrashTests {
         let name = try #require(try await site.rootFilesystem.trashed(directory).first?.name)
         #expect(try await site.rootFilesystem.get("\(directory)/\(name)") == [1])
       }
-      #expect(try await site.rootFilesystem.scanTrash(elapsed: nil)?.itemCount == 2)
+      #expect(try await site.rootFilesystem.trashKeeper.scan(elapsed: nil)?.itemCount == 2)
     }
   }
 }

@@ -271,34 +271,12 @@ struct VersionTests {
         _ = try await filesystem.remove(
           path("/file-\(number)"), expecting: .file, keeping: .filesAndEmptyDirectories, filesystem.asOwner)
       }
-      #expect(try await filesystem.scanTrash(elapsed: nil)?.removedCount == 0)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: nil)?.removedCount == 0)
       clock.advance(seconds: 7_200)
-      #expect(try await filesystem.scanTrash(elapsed: 7_200)?.removedCount == 3)
+      #expect(try await filesystem.trashKeeper.scan(elapsed: 7_200)?.removedCount == 3)
       let contents = try await self.contents(filesystem)
       #expect(
         contents.count == 7 && contents.filter { $0 == [0] }.count == 1 && contents.filter { $0 == [4] }.count == 2)
-    }
-  }
-
-  @Test("On a full disk, the oldest items go first, until enough is freed")
-  func fullDisk() async throws {
-    try await InProcessDomain.withFilesystem { _, filesystem in
-      func item(_ time: Int64, _ byteCount: UInt64) throws -> OldestTrashItems.Item {
-        let name = try PathComponent("\(time)")
-        return .init(
-          entry: DirectoryEntry(name: name, fileID: .rootDirectory, type: .file, key: nil),
-          directory: filesystem.homeDirectory, removalTime: time, byteCount: byteCount)
-      }
-      var items = OldestTrashItems()
-      #expect(items.toDelete.isEmpty)
-      for time in [Int64(3), 1, 4, 2] { items.add(try item(time, OldestTrashItems.targetByteCountToFree / 2)) }
-      items.add(try item(0, 0))
-      #expect(items.toDelete.map(\.removalTime) == [1, 2])
-      for time in Int64(10)..<20_000 { items.add(try item(time, 1)) }
-      #expect(items.toDelete.map(\.removalTime) == [1, 2])
-      items = OldestTrashItems()
-      for time in (Int64(0)..<20_000).reversed() { items.add(try item(time, 1)) }
-      #expect(items.toDelete.prefix(3).map(\.removalTime) == [0, 1, 2])
     }
   }
 }

@@ -50,11 +50,11 @@ extension Filesystem {
     }
     guard let seconds else { return nil }
     let trashName = TrashName(
-      name, removed: self.trashTimestamp, keptSeconds: seconds, mark: TrashName.uniqueNumbers.upperBound)
+      name, removed: self.trashKeeper.timestamp, keptSeconds: seconds, mark: TrashName.uniqueNumbers.upperBound)
     guard trashName.encodedName != nil else { return nil }
     // On a member that does not lead, this may fail. Then the trash was already registered when the directory got its
     // rule.
-    try? await self.registerTrash()
+    try? await self.trashKeeper.register()
     return seconds
   }
 
@@ -64,7 +64,7 @@ extension Filesystem {
   ) async throws(FilesystemError) -> FileToTrash {
     guard let found = place.found, !version.isCondemned else { throw .notFound }
     let ruled = try await self.trashRetentionSeconds(at: place) ?? 0
-    try await self.registerTrash()
+    try await self.trashKeeper.register()
     var kept = FileToTrash(file: found.state.fileID, seconds: ruled > 0 ? ruled : version.keptSeconds)
     kept.isReplacedByVersion = true
     if copiesLinkedFile { kept.mayBeDeleted = try await self.copyReplacedFileIfLinked(place, kept, request) }

@@ -98,7 +98,7 @@ extension Filesystem {
       try await self.requireRemovable(found.state, keeping, for: request.caller, isReached: place.mayPassAllParents)
     }
     let trashName = TrashName(
-      name, removed: self.trashTimestamp, keptSeconds: seconds, mark: .random(in: TrashName.uniqueNumbers))
+      name, removed: self.trashKeeper.timestamp, keptSeconds: seconds, mark: .random(in: TrashName.uniqueNumbers))
     // The name is too long for the trash. Delete the file, because these programs cannot request that themselves.
     if trashName.encodedName == nil, request.minimumAgeForTrash > 0 || request.defaultSecondsInTrash > 0 { return nil }
     let removal = DirectoryChangeRequest(
@@ -128,7 +128,7 @@ extension Filesystem {
       return entry.fileID
     }
     // The cluster must know about the trash before it contains anything.
-    try await self.registerTrash()
+    try await self.trashKeeper.register()
     let record: InodeRecord?
     do throws(FilesystemError) {
       record =
@@ -140,7 +140,7 @@ extension Filesystem {
       if request.minimumAgeForTrash > 0, error.mayBeCausedByKeepingVersion { return nil }
       throw error
     }
-    await self.requestTrashScan()
+    await self.trashKeeper.requestScan()
     return .some(record.map { _ in TrashItem(trashName, under: seconds) })
   }
 
@@ -243,7 +243,8 @@ extension Edit {
     _ entry: DirectoryEntry, in directory: InodeState, for keptSeconds: UInt32
   ) async throws(FilesystemError) {
     let name = TrashName(
-      TrashName(entry.name)?.original ?? entry.name, removed: self.filesystem.trashTimestamp, keptSeconds: keptSeconds,
+      TrashName(entry.name)?.original ?? entry.name, removed: self.filesystem.trashKeeper.timestamp,
+      keptSeconds: keptSeconds,
       mark: .random(in: TrashName.uniqueNumbers))
     try await self.renameIntoTrash(entry, in: directory, as: name)
   }

@@ -86,7 +86,7 @@ extension Filesystem {
         offset += UInt64(bytes.count)
       }
       let trashName = TrashName(
-        name, removed: self.trashTimestamp, keptSeconds: keptSeconds, mark: .random(in: TrashName.uniqueNumbers))
+        name, removed: self.trashKeeper.timestamp, keptSeconds: keptSeconds, mark: .random(in: TrashName.uniqueNumbers))
       copy.modificationTime = reader.info.modified
       try await copy.finish(as: trashName, copying: known.record, entry)
     } catch {
@@ -109,7 +109,7 @@ extension Filesystem {
     let entries = try await self.newestDirectory(parent)?.directory
     let minimumAge = Int64(max(request.minimumAgeForTrash, 1)) * 1_000
     if let last = self.versionTimes(of: name, in: parent.fileID, entries).max(),
-      self.trashTimestamp - last < minimumAge
+      self.trashKeeper.timestamp - last < minimumAge
     {
       return
     }
@@ -119,8 +119,8 @@ extension Filesystem {
       if error.mayBeCausedByKeepingVersion { return }
       throw error
     }
-    self.recentVersions.note(found.state.fileID, at: self.trashTimestamp, of: name, in: parent.fileID)
-    await self.requestTrashScan()
+    self.recentVersions.note(found.state.fileID, at: self.trashKeeper.timestamp, of: name, in: parent.fileID)
+    await self.trashKeeper.requestScan()
   }
 
   /// When the last versions of a file were kept, in milliseconds since 1970 UTC, without that of the inode `file`.
@@ -197,7 +197,7 @@ extension Edit {
   /// If a program replaces a file again and again, only the first versions in each ten minutes are kept. Otherwise, the
   /// program could fill the directory before the leader deletes surplus versions.
   func keepsVersion(_ replaced: RecordDraft, named name: PathComponent, in directory: InodeState) -> Bool {
-    let now = self.filesystem.trashTimestamp
+    let now = self.filesystem.trashKeeper.timestamp
     let versions = self.filesystem.versionTimes(
       of: name, in: directory.fileID, self.directories[directory.fileID]?.entries, without: replaced.fileID)
     guard

@@ -22,17 +22,13 @@ struct TrashSchedule: Sendable {
   private static let pause = Duration.seconds(1)...Duration.seconds(3_600)
   /// The pause between checks is at least this many times as long as a check.
   private static let pauseToScanRatio = 20
-  /// The ratio on a full disk. It is lower there, because clients are waiting for the check.
-  private static let fullDiskPauseToScanRatio = 1
 
   /// - Parameters:
   ///   - shortest: the shortest time that an item is kept, in seconds; nil when there are none.
   ///   - duration: how long the last check took.
   ///   - isChanged: whether the trash has changed since the last check.
-  ///   - isDiskFull: whether the next check will delete items to make room.
   /// - Returns: the time from the end of the last check to the next one.
-  static func pause(shortest: UInt32?, duration: Duration, isChanged: Bool, isDiskFull: Bool = false) -> Duration {
-    if isDiskFull { return max(Self.pause.lowerBound, duration * Self.fullDiskPauseToScanRatio) }
+  static func pause(shortest: UInt32?, duration: Duration, isChanged: Bool) -> Duration {
     var pause = Self.pause.upperBound
     if let shortest { pause = min(pause, max(.seconds(shortest / Self.expiryDelayDivisor), Self.pause.lowerBound)) }
     return max(isChanged ? Self.pause.lowerBound : pause, duration * Self.pauseToScanRatio)

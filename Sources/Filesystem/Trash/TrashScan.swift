@@ -20,114 +20,23 @@ struct TrashScan: Sendable {
   /// The shortest time that an item or a directory's rule keeps files, in seconds; nil if there is none.
   private(set) var shortestRetentionSeconds: UInt32?
 
-  /// Collects the oldest items, if some must be deleted to make room; otherwise nil.
-  private var oldestItems: OldestTrashItems?
-  /// The time at which ``oldestItems(below:ofOwner:)`` stops searching; nil in a normal check.
-  private var searchDeadline: ContinuousClock.Instant?
-  /// The path of the owner whose items to search for; nil for all owners.
-  private var searchedOwner: String?
-  /// For files with several names, how many of them ``canFree(_:for:)`` has found. ``searchTimeout`` limits its size.
-  private var foundNameCounts: [FileID: Int] = [:]
-  /// The longest search, because a client is waiting for it. The items that were found until then are used.
-  private static let searchTimeout = Duration.seconds(10)
   /// The most former versions in one directory that a check compares. Limits the memory that they need.
   private static let comparedVersionsMax = 100_000
 
   /// The pause between two directories.
   private static let pause = Duration.microseconds(500)
   private static let depthMax = TreePath.byteCountMax / 2
-  private static let removalsPerCommitMax = 64
 
-  /// - Parameter makesRoom: whether ``run()`` also deletes the oldest items, because the disk is full.
-  init(_ filesystem: Filesystem, _ clock: TrashClock, makesRoom: Bool = false) {
+  init(_ filesystem: Filesystem, _ clock: TrashClock) {
     self.filesystem = filesystem
     self.clock = clock
-    self.oldestItems = makesRoom ? OldestTrashItems() : nil
   }
 
-  /// Counts the items in the trash, and deletes expired ones. With `makesRoom`, also deletes the oldest ones.
+  /// Counts the items in the trash, and deletes expired ones.
   ///
   /// - Throws: `taskStopped` when this process no longer leads.
   mutating func countAndPurge() async throws(FilesystemError) {
     try await self.scanDirectory(self.filesystem.homeDirectory, keptSeconds: nil, isInTrash: false, depth: 0)
-    for item in self.oldestItems?.toDelete ?? [] { try await self.delete(item) }
-  }
-
-  /// Searches the trash of a directory and of those below. Deletes nothing.
-  ///
-  /// - Parameter owner: the path of the owner whose items to return; nil for all items.
-  /// - Returns: the items, the oldest first. Items inside of removed directories are left out.
-  mutating func oldestItems(
-    below directory: InodeState, ofOwner owner: String? = nil
-  ) async throws(FilesystemError) -> [OldestTrashItems.Item] {
-    self.oldestItems = OldestTrashItems()
-    self.searchedOwner = owner
-    self.searchDeadline = .now + Self.searchTimeout
-    try await self.scanDirectory(directory, keptSeconds: nil, isInTrash: false, depth: 0)
-    return self.oldestItems?.oldest ?? []
-  }
-
-  /// Whether deleting the items that were found can free this many bytes below a limit. Also true if the trash is too
-  /// large to tell. Call this once.
-  mutating func canFree(_ byteCount: UInt64, for refused: ExceededQuota) async throws(FilesystemError) -> Bool {
-    guard let items = self.oldestItems, items.retainsAllAddedItems else { return true }
-    var missing = byteCount
-    for item in items.oldest where missing > 0 {
-      try await self.subtractBytes(of: item.entry, from: &missing, for: refused, depth: 0)
-    }
-    return missing == 0 || self.isSearchOver
-  }
-
-  private var isSearchOver: Bool { self.searchDeadline.map { .now >= $0 } ?? false }
-
-  /// Subtracts the bytes that deleting an entry frees, with everything in it. Ends at 0.
-  private mutating func subtractBytes(
-    of entry: DirectoryEntry, from missing: inout UInt64, for refused: ExceededQuota, depth: Int
-  ) async throws(FilesystemError) {
-    try self.requireStillLeading()
-    guard depth < Self.depthMax, !self.isSearchOver else { return }
-    do throws(FilesystemError) {
-      guard let record = try await self.filesystem.newestRecord(entry.fileID) else { return }
-      if self.searchedOwner.map({ record.attributes.part.rules.owner.description == $0 }) ?? true,
-        try await self.countName(of: record, for: refused)
-      {
-        missing -= min(missing, record.countedByteCount)
-      }
-      guard entry.type == .directory else { return }
-      let state = try await self.filesystem.state(of: entry)
-      if state.key == nil { return }
-      var scan = DirectoryScan(state)
-      while missing > 0, let page = try await self.filesystem.nextPage(of: &scan) {
-        for child in page.entries where missing > 0 {
-          try await self.subtractBytes(of: child, from: &missing, for: refused, depth: depth + 1)
-        }
-      }
-    } catch {
-      // A damaged item cannot be deleted. Continue with the others.
-      if case .taskStopped = error { throw error }
-    }
-  }
-
-  /// Counts a name in the trash. Returns whether deleting it and the names counted before frees the inode's space.
-  private mutating func countName(
-    of record: InodeRecord, for refused: ExceededQuota
-  ) async throws(FilesystemError) -> Bool {
-    guard let member = self.filesystem.member else { return false }
-    let needed: Int?
-    do throws(SectorError) { needed = try await member.nameCountToFree(record, for: refused) } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
-    }
-    guard let needed else { return false }
-    if needed == 1 { return true }
-    self.foundNameCounts[record.fileID, default: 0] += 1
-    return self.foundNameCounts[record.fileID] == needed
-  }
-
-  /// Deletes an item, unless it is changing or damaged.
-  mutating func delete(_ item: OldestTrashItems.Item) async throws(FilesystemError) {
-    do throws(FilesystemError) { try await self.remove(item.entry, from: item.directory) } catch {
-      if case .taskStopped = error { throw error }
-    }
   }
 
   /// The names of former versions to delete early, because there are many versions of the same file.
@@ -153,11 +62,7 @@ struct TrashScan: Sendable {
     return superfluous
   }
 
-  private func requireStillLeading() throws(FilesystemError) {
-    // Followers also search, to make room for changes of their clients.
-    let mayRun = self.searchDeadline != nil || self.filesystem.member?.isLeading ?? false
-    guard !Task.isCancelled, mayRun else { throw .taskStopped }
-  }
+  private var deleter: TrashDeleter { TrashDeleter(filesystem: self.filesystem, needsLeadership: true) }
 
   private mutating func updateShortest(_ keptSeconds: UInt32?) {
     if let keptSeconds, keptSeconds > 0 {
@@ -171,8 +76,8 @@ struct TrashScan: Sendable {
   private mutating func scanDirectory(
     _ directory: InodeState, keptSeconds: UInt32?, isInTrash: Bool, depth: Int
   ) async throws(FilesystemError) {
-    try self.requireStillLeading()
-    guard depth < Self.depthMax, self.searchDeadline.map({ .now < $0 }) ?? true else { return }
+    try self.deleter.requireRunning()
+    guard depth < Self.depthMax else { return }
     try? await Task.sleep(for: Self.pause)
     do throws(FilesystemError) {
       guard let known = try await self.filesystem.newestVersion(directory) else { return }
@@ -182,22 +87,12 @@ struct TrashScan: Sendable {
       if isInTrash { self.addBytes(of: known.record) }
       let kept = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds ?? keptSeconds
       self.updateShortest(kept)
-      let superfluous =
-        try await self.searchDeadline == nil ? self.superfluousVersions(in: directory, keptSeconds: kept) : []
+      let superfluous = try await self.superfluousVersions(in: directory, keptSeconds: kept)
       var scan = DirectoryScan(directory)
       while let page = try await self.filesystem.nextPage(of: &scan) {
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
           do throws(FilesystemError) {
-            if self.searchDeadline != nil, let name = TrashName(entry.name) {
-              if let owner = self.searchedOwner {
-                let record = try await self.filesystem.newestRecord(entry.fileID)
-                guard record?.attributes.part.rules.owner.description == owner else { continue }
-              }
-              self.oldestItems?.add(
-                .init(entry: entry, directory: directory, removalTime: name.removalTimeMilliseconds, byteCount: nil))
-              continue
-            }
             if superfluous.contains(entry.name) {
               expired.append(entry)
             } else if try await self.isExpired(entry, in: directory, keptSeconds: kept),
@@ -205,7 +100,7 @@ struct TrashScan: Sendable {
             {
               expired.append(entry)
             } else {
-              try await self.countEntry(entry, in: directory, keptSeconds: kept, isInTrash: isInTrash, depth: depth)
+              try await self.countEntry(entry, keptSeconds: kept, isInTrash: isInTrash, depth: depth)
             }
           } catch {
             // Continue with the other entries.
@@ -213,7 +108,9 @@ struct TrashScan: Sendable {
           }
         }
         for entry in expired {
-          do throws(FilesystemError) { try await self.remove(entry, from: directory) } catch {
+          do throws(FilesystemError) {
+            if try await self.deleter.delete(entry, from: directory) { self.removedCount += 1 }
+          } catch {
             if case .taskStopped = error { throw error }
           }
         }
@@ -272,22 +169,12 @@ struct TrashScan: Sendable {
   }
 
   private mutating func countEntry(
-    _ entry: DirectoryEntry, in directory: InodeState, keptSeconds: UInt32?, isInTrash: Bool, depth: Int
+    _ entry: DirectoryEntry, keptSeconds: UInt32?, isInTrash: Bool, depth: Int
   ) async throws(FilesystemError) {
     let name = TrashName(entry.name)
     if let name {
       self.itemCount += 1
       self.updateShortest(name.keptSeconds)
-    }
-    let byteCountBefore = self.byteCount
-    defer {
-      // An item in a removed directory is deleted together with that directory.
-      if let name, !isInTrash {
-        self.oldestItems?.add(
-          .init(
-            entry: entry, directory: directory, removalTime: name.removalTimeMilliseconds,
-            byteCount: self.byteCount - byteCountBefore))
-      }
     }
     if entry.type == .directory {
       if try await DrainStaging.isStagingDirectory(entry, in: self.filesystem) { return }
@@ -306,53 +193,6 @@ struct TrashScan: Sendable {
     let stored = record.sectorsByteCount - record.content.part.holesByteCount
     // The holes of files from earlier releases are unknown, so the sum can reach the largest number.
     self.byteCount += min(stored, .max - self.byteCount)
-  }
-
-  // MARK: Deleting
-
-  /// Deletes an item in small steps. After the first step, it cannot be restored.
-  private mutating func remove(_ entry: DirectoryEntry, from directory: InodeState) async throws(FilesystemError) {
-    guard let name = TrashName(entry.name) else { return }
-    var entry = entry
-    if entry.type == .directory {
-      // A credential was added to the removed directory by hand. It must be removed by hand, too.
-      if try await self.filesystem.containsCredential(entry) { return }
-      if !name.isCondemned {
-        guard let condemned = try await self.rename(entry, in: directory, to: name.condemned) else { return }
-        entry = condemned
-      }
-      try await self.deleteContents(try await self.filesystem.state(of: entry), depth: 0)
-    }
-    if try await self.removeNames([entry], from: directory) { self.removedCount += 1 }
-  }
-
-  /// Deletes the contents of a directory.
-  private func deleteContents(_ directory: InodeState, depth: Int) async throws(FilesystemError) {
-    guard depth < Self.depthMax else { throw .limitReached("depth") }
-    var isEmpty = false
-    while !isEmpty {
-      isEmpty = try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Bool? in
-        try self.requireStillLeading()
-        guard let entries = try await self.filesystem.firstEntries(in: directory, count: Self.removalsPerCommitMax),
-          !entries.isEmpty
-        else { return true }
-        for entry in entries where entry.type == .directory {
-          let state = try await self.filesystem.state(of: entry)
-          guard state.key != nil else { throw .noKey(state.fileID) }
-          try await self.deleteContents(state, depth: depth + 1)
-        }
-        let areRemoved = try await self.removeNames(entries, from: directory)
-        try? await Task.sleep(for: Self.pause)
-        return areRemoved ? false : nil
-      }
-    }
-  }
-
-  private func removeNames(
-    _ entries: [DirectoryEntry], from directory: InodeState
-  ) async throws(FilesystemError) -> Bool {
-    var edit = Edit(self.filesystem, caller: .principal(self.filesystem.identity.path))
-    return try await self.filesystem.removeNames(entries, from: directory, by: &edit)
   }
 
   /// Renames an item within the trash.

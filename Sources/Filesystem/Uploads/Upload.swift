@@ -51,6 +51,8 @@ extension Filesystem {
     /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
     /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
     var modificationTime: Int128?
+    /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
+    package var announcedByteCount: UInt64?
     /// How long the first path lookup stays usable, in nanoseconds.
     private static let pathLookupLifetime: Int64 = 500_000_000
     /// When the last piece was sealed, in nanoseconds since 1970 UTC.
@@ -214,6 +216,7 @@ extension Filesystem {
 
     private func attemptPieceCommit() async throws(FilesystemError) -> InodeRecord {
       var edit = Edit(self.filesystem, caller: self.request.caller)
+      edit.roomRequest = RoomRequest(self, storing: self.change.content, isLast: false)
       if let stored = self.stored {
         var draft = Edit.RecordDraft(stored)
         edit.setContent(of: &draft, to: self.change)
@@ -298,6 +301,7 @@ extension Filesystem {
       let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.estimatedByteCount(of: change)) {
         edit throws(FilesystemError) in
         edit.caller = upload.request.caller
+        edit.roomRequest = RoomRequest(upload, storing: change.content, isLast: true)
         guard try await edit.entry(component, in: upload.parent) == nil else { throw .contended }
         let extendedAttributes = edit.preservedExtendedAttributes(
           of: original.content.part, original.attributes.part, entry)
@@ -337,6 +341,7 @@ extension Filesystem {
       ) {
         edit throws(FilesystemError) in
         edit.caller = self.request.caller
+        edit.roomRequest = RoomRequest(self, storing: change.content, isLast: true)
         try await edit.nameUpload(self, change: change)
         return self.fileID
       }

@@ -247,6 +247,15 @@ extension RemoteVolume {
     }
   }
 
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+    let request = Blocktree_V1_KeepLocksRequest.with { $0.queried = files.map(\.message) }
+    let response = try await self.cluster.call(.read) { call in
+      try await call.sectors.keepLocks(request, options: call.options)
+    }
+    let notOpen: Set<Blocktree_V1_FileId> = Set(response.notOpen)
+    return files.filter { notOpen.contains($0.message) }
+  }
+
   /// If the answer is lost, a retry allocates other numbers, and the lost ones are never used.
   func allocateInodes(_ count: UInt32) async throws(SectorError) -> UInt64 {
     let request = Blocktree_V1_AllocateInodesRequest.with { $0.count = count }

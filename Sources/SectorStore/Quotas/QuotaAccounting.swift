@@ -51,6 +51,21 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
   /// - Parameter changes: the new state of each changed inode; nil if it is removed.
   /// - Throws: `quotaExceeded`, `quotaMoveTooLarge`, `damaged`.
   func updatedQuotas(_ changes: [(inode: UInt64, new: CountedInode?)]) throws(StoreError) -> [Quota] {
+    var updated: [Quota] = []
+    for (scope, difference) in try self.growth(changes) where difference != 0 {
+      guard var quota = self.quotas[scope] else { continue }
+      // Wrapping arithmetic, so that a removal always subtracts exactly what was added.
+      quota.used &+= UInt64(bitPattern: difference)
+      if difference > 0, quota.isCounted, quota.used > quota.limit, !InjectedStoreFault.ignoreSpaceLimits.isEnabled {
+        throw .quotaExceeded(quota, growth: UInt64(difference))
+      }
+      updated.append(quota)
+    }
+    return updated
+  }
+
+  /// The bytes that a change adds to each limit; negative where it frees space.
+  func growth(_ changes: [(inode: UInt64, new: CountedInode?)]) throws(StoreError) -> [QuotaScope: Int64] {
     var newParents: [UInt64: [UInt64]] = [:]
     var items: [InodeChange] = []
     items.reserveCapacity(changes.count)
@@ -66,17 +81,7 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
     }
     var differences: [QuotaScope: Int64] = [:]
     for item in items { try self.add(item, newParents, hasMoved: !moved.isEmpty, to: &differences) }
-    var updated: [Quota] = []
-    for (scope, difference) in differences where difference != 0 {
-      guard var quota = self.quotas[scope] else { continue }
-      // Wrapping arithmetic, so that a removal always subtracts exactly what was added.
-      quota.used &+= UInt64(bitPattern: difference)
-      if difference > 0, quota.isCounted, quota.used > quota.limit, !InjectedStoreFault.ignoreSpaceLimits.isEnabled {
-        throw .quotaExceeded(quota, growth: UInt64(difference))
-      }
-      updated.append(quota)
-    }
-    return updated
+    return differences
   }
 
   private func add(
@@ -301,6 +306,12 @@ extension SectorStore {
       default: break
       }
     }
+  }
+
+  /// The bytes that a change would add to each limit; negative where it frees space. May wait for the disk.
+  package func quotaGrowth(_ changes: [(inode: UInt64, new: CountedInode?)]) throws(StoreError) -> [QuotaScope: Int64] {
+    try self.live.throwIfFailed()
+    return try QuotaAccounting(quotas: self.live.state.withLock { $0.quotas }, records: self.live).growth(changes)
   }
 
   /// Whether ``checkQuotas(_:)`` needs no I/O, because all necessary records are in memory.

@@ -21,6 +21,14 @@ extension SectorCluster {
     return self.state.withLock { $0.openInodes.isOpen(file.inode, at: now) }
   }
 
+  /// The files that no client has open.
+  ///
+  /// - Throws: `notLeader`.
+  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+    try await self.requireLeadingTerm()
+    return files.filter { !self.mayBeOpen($0) }
+  }
+
   /// Records on the leader that inodes are open. Commits with `failsOnOpenRemovals` then cannot remove these inodes
   /// until they are closed, or are not reported again within a lease. A removal that was already in progress has
   /// finished when this returns.

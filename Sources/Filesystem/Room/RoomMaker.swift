@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Trust
+
+/// Deletes items in the trash before their time, if that lets a refused write succeed.
+///
+/// It plans for the whole write, but deletes only as much as the refused commit needs. So a client that announces a
+/// large upload and then stops displaces items only in proportion to the data that it has sent.
+struct RoomMaker: Sendable {
+  let filesystem: Filesystem
+  let member: SectorCluster
+  /// The time for finding items, and again for examining them. A client is waiting meanwhile.
+  var timeout: Duration = .seconds(10)
+
+  /// Free disk space that the store requires in addition to that for a commit.
+  private static let diskMarginByteCount: UInt64 = 1 << 20
+  /// If the disk refuses a commit although this much is free, freeing more is unlikely to help.
+  private static let freeDiskByteCountMax: UInt64 = 64 << 20
+  /// After deleting this much for a full disk, check that space was freed. Other changes could hide less.
+  private static let unconfirmedByteCountMax: UInt64 = 4 << 20
+
+  /// Makes room for a commit that was refused. Returns whether to retry it.
+  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError) async -> Bool {
+    // The trash of this cluster cannot make room in another one.
+    guard commit.records.first?.fileID.generation == self.member.generation else { return false }
+    let quota: ExceededQuota?
+    switch error {
+    case .sector(.quotaExceeded(let exceeded)): quota = exceeded
+    case .diskFull, .sector(.diskFull):
+      self.filesystem.fullDisk.noteRefusalsHandled(of: self.member)
+      guard self.member.isLeading else { return false }
+      quota = nil
+    default: return false
+    }
+    guard request.reach != .nothing, self.filesystem.trashKeeper.record != nil else { return false }
+    // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
+    let hasRoom: Bool? = await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
+      try? await self.makeRoom(for: commit, request, exceeding: quota)
+    }
+    return hasRoom ?? false
+  }
+
+  /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
+  func makeRoomForUnknownWriters() async {
+    let monitor = self.filesystem.fullDisk
+    guard monitor.hasUnhandledRefusals(of: self.member) else { return }
+    // A refusal may still be on its way to a writer in this process.
+    try? await Task.sleep(for: .seconds(1))
+    guard monitor.hasUnhandledRefusals(of: self.member) else { return }
+    defer { monitor.noteRefusalsHandled(of: self.member) }
+    let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Filesystem.Upload.bufferByteCount))
+    _ = try? await self.evict(for: demand, of: demand, RoomRequest(writer: nil, reach: .allItems), exceeding: nil)
+  }
+
+  /// - Parameter quota: the limit that has refused the commit; nil for the disk.
+  private func makeRoom(
+    for commit: Commit, _ request: RoomRequest, exceeding quota: ExceededQuota?
+  ) async throws(FilesystemError) -> Bool {
+    let byteCount: Int = commit.blocks.values.reduce(0) { sum, blocks in
+      blocks.runs.reduce(sum + blocks.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
+    }
+    var needed: UInt64 = self.diskByteCount(for: byteCount)
+    if quota == nil {
+      guard let free = try? await self.member.usage().freeBytes, free < Self.freeDiskByteCountMax else { return false }
+      // The free space was not enough, whatever the estimate says: other commits need space, too.
+      needed = max(needed, free + UInt64(max(byteCount, 1)))
+    }
+    let removals: Set<FileID> = try await self.filesNotOpen(among: commit.removals)
+    let growth = try await self.askMember { member throws(SectorError) in
+      try await member.quotaGrowth(storing: commit.records, removing: removals)
+    }
+    var demand = SpaceDemand(growth: growth, diskByteCount: needed)
+    var (whole, request) = (demand, request)
+    if let upload = request.upload {
+      let replaced = try await self.fileReplaced(by: upload)
+      if let piece = commit.records.first(where: { $0.fileID == upload.file }), piece.links.part.count == 0 {
+        whole.addRest(of: upload, after: piece, replacing: replaced)
+        // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
+        if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
+      }
+      // The new version is one of the writer's own items, so it goes before those of other owners.
+      if upload.canRetryWithoutVersion, replaced?.attributes.part.rules.owner == request.writer {
+        request.reach = .ownItems
+      }
+    }
+    return try await self.evict(for: demand, of: whole, request, exceeding: quota)
+  }
+
+  private func fileReplaced(by upload: RoomRequest.UploadPart) async throws(FilesystemError) -> InodeRecord? {
+    guard let name = upload.replacedName,
+      let entry = try await self.filesystem.newestEntry(name, in: upload.directory)?.entry, entry.type == .file
+    else { return nil }
+    return try await self.filesystem.newestRecord(entry.fileID)
+  }
+
+  /// The free disk space at which the store accepts a commit of this size.
+  private func diskByteCount(for byteCount: Int) -> UInt64 {
+    let status = self.member.store.diskSpaceStatus
+    let reserve: Int = status.reserveBytes < status.reserveBytesMax / 4 * 3 ? status.reserveBytesMax : 0
+    // The store gives at most half of its free slots to a commit.
+    return UInt64(2 * byteCount + reserve) + Self.diskMarginByteCount
+  }
+
+  /// Deletes items until `demand` fits, but only if `whole` can fit. Returns whether `demand` fits.
+  private func evict(
+    for demand: SpaceDemand, of whole: SpaceDemand, _ request: RoomRequest, exceeding quota: ExceededQuota?
+  ) async throws(FilesystemError) -> Bool {
+    let searches = self.filesystem.roomSearches
+    let space: Shortage.Space = quota.map { .quota($0.scope) } ?? .disk
+    guard !Task.isCancelled, self.member.freeze == .open, await searches.lock(space) else { return false }
+    defer { searches.unlock(space) }
+    // Another change may have made room meanwhile.
+    if try await self.shortage(for: demand).isEmpty { return true }
+    let total = try await self.shortage(for: whole)
+    guard self.canReduce(total), !searches.hasFailed(request, total) else { return false }
+    let start = ContinuousClock.now
+    var planner = EvictionPlanner(self, request, total)
+    guard let steps = try await planner.plan() else {
+      if !planner.hasSkippedProtectedItem { searches.noteFailure(request, total, after: .now - start) }
+      return false
+    }
+    var itemCount = 0
+    let fits: Bool? = try? await self.perform(steps, until: demand, deletedCount: &itemCount)
+    if itemCount > 0 {
+      let deletion = EarlyDeletion(itemCount: itemCount, limit: quota?.path, writer: request.writer)
+      await self.filesystem.earlyDeletions.add(deletion, in: self.filesystem)
+      await self.filesystem.trashKeeper.requestScan()
+    }
+    return fits ?? false
+  }
+
+  /// Deletes the items of a plan until a demand fits. Returns whether it fits.
+  private func perform(
+    _ steps: [EvictionPlanner.Step], until demand: SpaceDemand, deletedCount: inout Int
+  ) async throws(FilesystemError) -> Bool {
+    let deleter = TrashDeleter(filesystem: self.filesystem, needsLeadership: false)
+    var shortage = try await self.shortage(for: demand)
+    var (usedBefore, unconfirmed): (UInt64, UInt64) = (self.member.status().usedBytes, 0)
+    for step in steps where shortage.isReduced(by: step.freed) {
+      guard self.canReduce(shortage) else { return false }
+      for item in step.items {
+        if try await deleter.delete(item.entry, from: item.directory) { deletedCount += 1 }
+      }
+      if shortage.missing[.disk] != nil { unconfirmed += min(step.freed[.disk] ?? 0, Self.unconfirmedByteCountMax) }
+      shortage.subtract(step.freed)
+      if unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
+        await self.filesystem.fullDisk.confirmFreedSpace(of: self.member, usedBefore: usedBefore)
+        (usedBefore, unconfirmed) = (self.member.status().usedBytes, 0)
+      }
+    }
+    // If other changes have taken space meanwhile, the retry makes a new plan.
+    return shortage.isEmpty || deletedCount > 0
+  }
+
+  private func canReduce(_ shortage: Shortage) -> Bool {
+    if self.member.isLeading, self.member.assumesAllFilesOpen { return false }
+    return shortage.missing[.disk] == nil
+      || self.member.isLeading && self.filesystem.fullDisk.canFreeSpace(of: self.member)
+  }
+
+  private func shortage(for demand: SpaceDemand) async throws(FilesystemError) -> Shortage {
+    try await self.askMember { member throws(SectorError) in
+      let free: UInt64? = member.isLeading ? try await member.usage().freeBytes : nil
+      return demand.shortage(quotas: try await member.quotas(), freeDiskByteCount: free)
+    }
+  }
+
+  /// The files of this cluster that are certainly not open. A follower asks the leader if necessary.
+  func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
+    var closed: Set<FileID> = Set(files.filter { !self.member.mayBeOpen($0) })
+    if self.member.isLeading { return closed }
+    var unknown = files.filter { $0.generation == self.member.generation && !closed.contains($0) }[...]
+    let volume = try await self.filesystem.volumes.volume(of: self.member.generation)
+    while !unknown.isEmpty {
+      let batch = Array(unknown.prefix(LockLimits.renewedHoldersMax))
+      unknown.removeFirst(batch.count)
+      do { closed.formUnion(try await volume.filesNotOpen(among: batch)) } catch {
+        throw FilesystemError(error, sectorSize: volume.sectorSize)
+      }
+    }
+    return closed
+  }
+
+  /// Calls the sector service, and converts its errors.
+  func askMember<Value>(
+    _ body: (SectorCluster) async throws(SectorError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    do { return try await body(self.member) } catch { throw FilesystemError(error, sectorSize: self.member.sectorSize) }
+  }
+}
