@@ -338,15 +338,17 @@ struct Edit: Sendable {
     self.put(draft.changing(links, actingFor: self.actingFor))
   }
 
-  /// Removes a directory from an inode's links, once. The caller must remove the entry with `removeEntry(_:in:)`. Also
+  /// Removes a directory from an inode's links. The caller must remove the entries with `removeEntry(_:in:)`. Also
   /// removes the inode if it has no other name, unless a process has the file open.
-  mutating func removeInodeLink(_ file: FileID, from directory: FileID) async throws(FilesystemError) {
+  mutating func removeInodeLink(_ file: FileID, from directory: FileID, count: Int = 1) async throws(FilesystemError) {
     var draft = try await self.draft(file)
-    guard var links = draft.currentLinks, let place = links.parents.firstIndex(of: directory) else {
+    guard var links = draft.currentLinks, links.parents.count(where: { $0 == directory }) >= count else {
       if let old = draft.old, try await !self.filesystem.wasUnmarkedBeforeCleanup(old) { throw .contended }
       throw try await self.damageOrConflict(.dataLoss(file, .record))
     }
-    links.parents.remove(at: place)
+    for place in links.parents.indices.filter({ links.parents[$0] == directory }).prefix(count).reversed() {
+      links.parents.remove(at: place)
+    }
     links.count = UInt32(links.parents.count)
     if links.count == 0 {
       // An earlier request in this edit has changed this inode, and may return its record. If the same commit removed

@@ -58,12 +58,10 @@ extension Filesystem {
     // Redirect if other processes serve this directory: they also describe its files.
     try await self.redirectIfServedElsewhere(
       known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
-    var keptSeconds: UInt32?
+    var items: [PathComponent: TrashItem] = [:]
     if inTrash {
-      guard place.mayPassAllParents, self.permits([.write, .execute], known.record, caller) else {
-        throw .permissionDenied
-      }
-      keptSeconds = try await self.trashRetentionSeconds(at: place)
+      items = try await self.trash.items(
+        page.entries, in: state, known.record, at: place, withChanges: withInfo, for: caller)
     }
     let isOpen = place.mayPassAllParents && self.permits(.execute, known.record, caller)
     let isReadable = place.callerHoldsKey || self.holdsReadcap(caller, known.record)
@@ -73,11 +71,9 @@ extension Filesystem {
     var next = page.next
     for entry in page.entries {
       var listed = ListedEntry(name: entry.name, fileID: entry.fileID, type: entry.type, info: nil)
-      if inTrash, let name = TrashName(entry.name) {
-        // Items that are being deleted cannot be restored.
-        let mayRemove = try await self.mayRemove(entry, in: known.record, caller)
-        guard !name.isCondemned, mayRemove || InjectedServiceFault.listTrashOfOthers.isEnabled else { continue }
-        listed.trash = TrashItem(name, under: keptSeconds)
+      if inTrash {
+        guard let item = items[entry.name] else { continue }
+        listed.trash = item
       }
       if withInfo {
         // Skip entries that were removed meanwhile.

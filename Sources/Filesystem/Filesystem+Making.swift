@@ -204,6 +204,7 @@ extension Filesystem {
         Self.unsharedAncestors(place.directories, for: newPlace.directories))
       entry.isMarkedCompromised = isShared || place.isFoundKeyCompromised
       try await edit.insertUnchecked(entry, in: parent)
+      try await FileHistory(in: parent).store(in: entry, &edit)
       return state.fileID
     }
   }

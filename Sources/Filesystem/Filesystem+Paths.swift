@@ -419,9 +419,7 @@ extension Filesystem {
     let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember)
     guard let place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
     guard let found = place.found else { throw .notFound }
-    if place.nameWithinHome?.isInTrash ?? false {
-      try await self.requireAccessToPresentFile(ofVersionAt: place, for: caller)
-    }
+    try await self.trash.requireAccess(at: place, for: caller)
     if let (known, isStale) = try await self.newestVersionOrStaleHome(found.state) {
       return (place, found.state, known, isStale)
     }
@@ -464,6 +462,8 @@ extension Filesystem {
     if wanted.isSubset(of: [.read, .execute]), place.callerHoldsKey || self.holdsReadcap(caller, record) {
       return true
     }
+    // A version must keep its content.
+    if wanted.contains(.write), place.nameWithinHome.flatMap({ TrashName($0) })?.kind == .version { return false }
     let rules = record.attributes.part.rules
     if place.mayPassAllParents || InjectedServiceFault.passClosedDirectories.isEnabled {
       return rules.permits(wanted, caller: caller)
@@ -483,7 +483,7 @@ extension Filesystem {
       needsMember: needsMember, rotating: .ofDirectories)
     // Having the key lets the caller see that the name is free, but not add an entry.
     guard place.mayPassAllParents || place.found != nil else { throw .permissionDenied }
-    try Self.requireOutsideTrash(place.path)
+    try Trash.requireOutside(place.path)
     guard let parent = place.parentWithinHome, let name = place.nameWithinHome else {
       // The parent cluster stores the entry of the home.
       guard self.home.path.isRoot || place.path != self.home.path else { throw self.parentRedirection(upTo: nil) }

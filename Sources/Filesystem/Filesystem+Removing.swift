@@ -33,7 +33,7 @@ extension Filesystem {
       else {
         return nil
       }
-      return try await self.trashItem(file, from: parent)
+      return try await self.trash.item(file, from: parent)
     }
     let item = try await self.retryingPathLookup { () throws(FilesystemError) -> TrashItem?? in
       let place = try await self.resolveRemovalPath(path, request)
@@ -47,15 +47,17 @@ extension Filesystem {
             of: identified.id, by: identified.principal, in: parent.fileID.generation)
         {
           guard let file else { return .some(nil) }
-          return .some(try await self.trashItem(file, from: parent))
+          return .some(try await self.trash.item(file, from: parent))
         }
         throw .notFound
       }
-      if keeping != .nothing, let item = try await self.renameIntoTrash(place, expecting: kind, keeping, request) {
-        return .some(item)
+      let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
+      let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)
+      if kind != .file, try displacement.keepsContents() {
+        try await RemovalRights(filesystem: self).requireContentsRemovable(at: place, for: request.caller)
       }
       let removal = DirectoryChangeRequest(
-        operation: request.identifiedOperation, estimatedByteCount: self.sectors.sectorSize,
+        operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize,
         leaseHolder: request.leaseHolder
       ) {
         edit throws(FilesystemError) in
@@ -67,35 +69,28 @@ extension Filesystem {
         try await edit.requireUnchanged(entry, if: kind)
         if try await edit.removeDanglingEntry(entry, from: parent) { return nil }
         try await edit.checkSticky(entry.fileID, in: parent)
-        switch (entry.type, kind) {
-        case (.directory, .file): throw .isDirectory
-        case (.directory, _):
-          if let keptSeconds = try await edit.requireEmptyButForTrash(entry) {
-            try await edit.renameIntoTrash(entry, in: parent, for: keptSeconds)
-            return entry.fileID
-          }
-        case (_, .directory): throw .notDirectory
-        default: break
-        }
-        try await edit.removeEntry(name, in: parent)
-        if try await edit.handleMissingLink(entry.fileID, from: parent.fileID) { return nil }
-        try await edit.removeInodeLink(entry.fileID, from: parent.fileID)
-        edit.updateChangeTime(of: entry.fileID, in: parent.fileID)
-        return nil
+        if entry.type == .directory, kind == .file { throw .isDirectory }
+        if entry.type != .directory, kind == .directory { throw .notDirectory }
+        try await displacement.remove(entry, in: parent, &edit)
+        return displacement.newItem == nil ? nil : entry.fileID
       }
       return try await self.nilIfRemoved([parent]) { () throws(FilesystemError) -> TrashItem? in
-        switch found.state.type {
-        // Also block the queue of the directory to remove, so that no entry is added to it meanwhile.
-        case .directory:
-          let record = try await self.commitExclusiveDirectoryChange(parent, together: [found.state], removal)
-          if let record { return try await self.trashItem(record.fileID, from: parent) }
-        case .credential:
+        if found.state.type == .credential {
           try await self.removeCredentialAndRekey(place.path, in: parent) { () throws(FilesystemError) in
             _ = try await self.commitDirectoryChange(parent, removal)
           }
-        default: _ = try await self.commitDirectoryChange(parent, removal)
+          return nil
         }
-        return nil
+        let record = try await displacement.run { () throws(FilesystemError) in
+          // Also block the queue of a directory to remove, so that no entry is added to it meanwhile.
+          found.state.type == .directory
+            ? try await self.commitExclusiveDirectoryChange(parent, together: [found.state], removal)
+            : try await self.commitDirectoryChange(parent, removal)
+        }
+        if let item = displacement.newItem { return TrashItem(item, under: nil) }
+        // An earlier attempt of the operation has moved the file to the trash.
+        guard let record else { return nil }
+        return try await self.trash.item(record.fileID, from: parent)
       }
     }
     if path.fileReference.isInTrash { await self.trashKeeper.requestScan() }
@@ -173,6 +168,16 @@ extension Edit {
     }
     try await self.removeEntry(entry.name, in: parent)
     return true
+  }
+
+  /// Removes entries, and deletes each inode that loses its last name.
+  mutating func deleteEntries(_ entries: [DirectoryEntry], from parent: InodeState) async throws(FilesystemError) {
+    for (file, names) in Dictionary(grouping: entries, by: \.fileID) {
+      for entry in names { try await self.removeEntry(entry.name, in: parent) }
+      if try await self.handleMissingLink(file, from: parent.fileID) { continue }
+      try await self.removeInodeLink(file, from: parent.fileID, count: names.count)
+      self.updateChangeTime(of: file, in: parent.fileID)
+    }
   }
 
   /// Call this after removing an entry, and before removing the link from its inode. If the inode does not name this

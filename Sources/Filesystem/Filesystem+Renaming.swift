@@ -24,13 +24,7 @@ extension Filesystem {
     {
       return self.info(of: try await self.recordAfterRename(of: file))
     }
-    var isFirstLookup = true
-    var usesTrash = from.fileReference.isInTrash
     let record = try await self.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
-      // If the replaced file has other names, the trash needs a copy of it, and the first attempt fails. Copy the file
-      // before the second attempt.
-      let copiesLinkedFile = !isFirstLookup
-      isFirstLookup = false
       let source = try await self.resolvedPath(of: from, for: request.caller, follow: false, rotating: .ofDirectories)
       guard let sourceParent = source.parentWithinHome, let sourceName = source.nameWithinHome else {
         throw self.errorForRootOrHome(source)
@@ -52,43 +46,41 @@ extension Filesystem {
       }
       // Having the key lets the caller see that the name is free, but not add an entry.
       guard target.mayPassAllParents || target.found != nil else { throw .permissionDenied }
-      try Self.requireOutsideTrash(target.path)
+      try Trash.requireOutside(target.path)
       let version = exchanges && sourceParent.fileID == targetParent.fileID ? TrashName(sourceName) : nil
       let restoresVersion = version?.original == targetName && moved.state.type == .file
-      if exchanges, !restoresVersion { try Self.requireOutsideTrash(source.path) }
-      if sourceName.isInTrash {
-        try await self.requireAccessToPresentFile(ofVersionAt: source, for: request.caller)
-      }
+      if exchanges, !restoresVersion { try Trash.requireOutside(source.path) }
+      if restoresVersion, version?.isCondemned == true { throw .notFound }
       guard sourceParent.fileID.generation == targetParent.fileID.generation else { throw .crossGeneration }
       guard target.found != nil || !exchanges else { throw .notFound }
       let rename = Rename(
         from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
         noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,
         sourceAncestors: source.directories, targetAncestors: target.directories,
-        acceptsReaders: acceptsReaders, inheritance: inheritance,
+        acceptsReaders: acceptsReaders, inheritance: sourceName.isInTrash ? nil : inheritance,
         isSourceReached: source.mayPassAllParents, isTargetReached: target.mayPassAllParents,
-        targetParentName: target.parentName, trashedDirectories: self.trashedDirectories(onWayTo: source),
-        expectsFreeName: target.found == nil && request.replacementTrashPolicy != .nothing)
-      let kept: FileToTrash? =
-        if restoresVersion, let version {
-          try await self.fileToTrash(of: target, for: version, request, copiesLinkedFile: copiesLinkedFile)
-        } else if !noReplace {
-          try await self.fileToTrash(of: target, request, copiesLinkedFile: copiesLinkedFile)
-        } else {
-          nil
-        }
-      // A file that is deleted because it is new does not change the trash.
-      if let kept, !kept.mayBeDeleted || copiesLinkedFile { usesTrash = true }
+        targetParentName: target.parentName, trashedDirectories: self.trash.directories(onWayTo: source),
+        expectsFreeName: target.found == nil && request.replacementTrashPolicy != .nothing,
+        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID)
+      var request = request
+      request.protectedFile = moved.state.fileID
+      let policy: TrashPolicy = noReplace || target.found == nil ? .nothing : request.replacementTrashPolicy
+      let displacement = await self.trash.displacement(
+        at: target, Retention(restoresVersion ? .restoration : .rename, policy, request),
+        restoring: restoresVersion ? version : nil, request)
+      if try displacement.keepsContents() {
+        try await RemovalRights(filesystem: self).requireContentsRemovable(at: target, for: request.caller)
+      }
       return try await self.nilIfRemoved([sourceParent, targetParent]) { () throws(FilesystemError) in
         let movesDirectory = moved.state.type == .directory || exchanges && target.found?.state.type == .directory
         // Also block the queue of a directory that is replaced, so that no entry is added to it meanwhile.
         let replaced = target.found.map { $0.state.type == .directory ? [$0.state] : [] } ?? []
         guard movesDirectory else {
-          return try await self.performRename(rename.trashing(kept), alone: replaced, request)
+          return try await self.performRename(rename, displacement, alone: replaced, request)
         }
         let outcome = await self.directoryMoveQueue.runExclusively { () async -> DirectoryChangeResponse in
           do throws(FilesystemError) {
-            return .success(try await self.performRename(rename.trashing(kept), alone: replaced, request))
+            return .success(try await self.performRename(rename, displacement, alone: replaced, request))
           } catch {
             return .failure(error)
           }
@@ -97,7 +89,7 @@ extension Filesystem {
       }
     }
     guard let record else { throw .notFound }
-    if usesTrash { await self.trashKeeper.requestScan() }
+    if from.fileReference.isInTrash { await self.trashKeeper.requestScan() }
     return self.info(of: record)
   }
 
@@ -132,8 +124,10 @@ extension Filesystem {
     /// Whether the lookup found no file with the new name. If a file has taken it since then, the path must be resolved
     /// again, because that file may have to go to the trash.
     var expectsFreeName = false
-    /// The replaced file, if it goes to the trash.
-    var fileToTrash: FileToTrash?
+    /// The old path, if it names an item in the trash.
+    var placeInTrash: ResolvedPath?
+    /// The file that the lookup found with the new name. Only its contents were checked for a move to the trash.
+    var checkedTarget: FileID?
 
     /// For an exchange: the rename of the other file, in the opposite direction.
     var reversed: Rename {
@@ -154,29 +148,23 @@ extension Filesystem {
   ///
   /// - Parameter others: more directories whose queues to block, in addition to the two parents.
   private func performRename(
-    _ rename: Rename, alone others: [InodeState], _ request: OperationContext
+    _ rename: Rename, _ displacement: Displacement, alone others: [InodeState], _ request: OperationContext
   ) async throws(FilesystemError) -> InodeRecord? {
     let change = DirectoryChangeRequest(
       operation: request.identifiedOperation, estimatedByteCount: 2 * self.sectors.sectorSize,
       leaseHolder: request.leaseHolder
     ) { edit throws(FilesystemError) in
       edit.caller = request.caller
-      return try await self.performRename(rename, &edit)
+      return try await self.performRename(rename, displacement, &edit)
     }
-    do throws(FilesystemError) {
-      return try await self.commitExclusiveDirectoryChange(rename.from, together: [rename.to] + others, change)
-    } catch {
-      guard request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion, let fileToTrash = rename.fileToTrash,
-        fileToTrash.mayBeDeletedIfFull
-      else { throw error }
-      // At a limit, users must still be able to save files. So delete the replaced one.
-      var rename = rename
-      rename.fileToTrash?.mayBeDeleted = true
-      return try await self.performRename(rename, alone: others, request)
+    return try await displacement.run { () throws(FilesystemError) in
+      try await self.commitExclusiveDirectoryChange(rename.from, together: [rename.to] + others, change)
     }
   }
 
-  func performRename(_ rename: Rename, _ edit: inout Edit) async throws(FilesystemError) -> FileID {
+  func performRename(
+    _ rename: Rename, _ displacement: Displacement, _ edit: inout Edit
+  ) async throws(FilesystemError) -> FileID {
     try await edit.openDirectory(rename.to)
     try await edit.requireSameName(rename.to, rename.targetParentName)
     for (parent, directory) in rename.trashedDirectories { try await edit.requireNotCondemned(directory, in: parent) }
@@ -184,68 +172,92 @@ extension Filesystem {
       try edit.requirePermission([.write, .execute], in: rename.from, isReached: rename.isSourceReached)
     }
     try edit.requirePermission([.write, .execute], in: rename.to, isReached: rename.isTargetReached)
-    guard let entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
+    guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
     guard entry.type != .credential else { throw .wrongType }
     try await edit.checkSticky(entry.fileID, in: rename.from)
     // Read the record, which is the result if nothing needs to change.
     _ = try await edit.draft(entry.fileID)
     if rename.from.fileID == rename.to.fileID, rename.fromName == rename.toName { return entry.fileID }
+    let target = try await edit.entry(rename.toName, in: rename.to)
+    // Both names belong to the same file: POSIX requires that `rename` does nothing.
+    if target?.fileID == entry.fileID, rename.exchanges || !rename.noReplace { return entry.fileID }
+    var isVersion = false
+    if let place = rename.placeInTrash { isVersion = try await Restoration.prepare(&entry, at: place, rename, &edit) }
     try await self.requireMovable(entry, rename, &edit)
     if rename.exchanges {
-      guard let other = try await edit.entry(rename.toName, in: rename.to) else { throw .notFound }
-      if other.fileID == entry.fileID { return entry.fileID }
-      guard other.type != .credential else { throw .wrongType }
-      try await edit.checkSticky(other.fileID, in: rename.to)
-      try await self.requireMovable(other, rename.reversed, &edit)
-      let former = (try await edit.regularFileRules(of: entry), try await edit.regularFileRules(of: other))
-      try await edit.removeEntry(rename.fromName, in: rename.from)
-      try await edit.removeEntry(rename.toName, in: rename.to)
-      try await self.put(entry, rename, replacing: former.1, &edit)
-      try await self.put(other, rename.reversed, replacing: former.0, &edit)
+      guard let target else { throw .notFound }
+      try await self.exchange(entry, with: target, rename, displacement, &edit)
       return entry.fileID
     }
-    let present =
-      entry.type == .file ? try await edit.presentFileRules(ofVersion: rename.fromName, in: rename.from) : nil
-    var former: AccessRules?
-    if let target = try await edit.entry(rename.toName, in: rename.to) {
-      if rename.noReplace { throw .alreadyExists }
-      // Both names belong to the same file: POSIX requires that `rename` does nothing.
-      if target.fileID == entry.fileID { return entry.fileID }
-      // The file is new. Resolve the path again to find out whether it goes to the trash.
-      if rename.expectsFreeName, !InjectedServiceFault.deleteFilesCreatedDuringRename.isEnabled {
-        throw .keyOutdated(target.fileID)
-      }
-      // An entry without an inode can be replaced by any file.
-      if try await !edit.removeDanglingEntry(target, from: rename.to) {
-        try await edit.checkSticky(target.fileID, in: rename.to)
-        former = try await edit.regularFileRules(of: target)
-        var keptSeconds: UInt32?
-        switch (entry.type, target.type) {
-        case (_, _) where rename.fileToTrash?.mayTrashWholeTree ?? false:
-          keptSeconds = try await edit.replacedFileRetentionSeconds(replacing: target, rename)
-        case (.directory, .directory): keptSeconds = try await edit.requireEmptyButForTrash(target)
-        case (.directory, _): throw .notDirectory
-        case (_, .directory): throw .isDirectory
-        case (_, .credential): throw .wrongType
-        default: keptSeconds = try await edit.versionRetentionSeconds(replacing: target, rename)
-        }
-        if let keptSeconds {
-          try await edit.renameIntoTrash(target, in: rename.to, for: keptSeconds)
-        } else {
-          try await edit.removeEntry(rename.toName, in: rename.to)
-          try await edit.removeInodeLink(target.fileID, from: rename.to.fileID)
-          edit.updateChangeTime(of: target.fileID, in: rename.to.fileID)
-        }
-      }
-    }
+    var history = isVersion ? FileHistory(in: rename.from) : try await FileHistory(of: entry, in: rename.from, &edit)
+    let before = try await edit.attributes(of: entry.fileID)
     try await edit.removeEntry(rename.fromName, in: rename.from)
-    try await self.put(entry, rename, replacing: former, &edit)
-    if let present {
-      let isReplaced =
-        rename.from.fileID == rename.to.fileID && TrashName(rename.fromName)?.original == rename.toName
-      try await edit.setRules(ofRestored: entry.fileID, present: present, isReplaced: isReplaced)
+    var inherited: [FileHistory.Item] = []
+    if let target, try await self.requireReplaceable(target, by: entry, rename, displacement, &edit) {
+      let former = try await edit.attributes(of: target.fileID)
+      try await edit.inheritAccess(from: former, for: entry, rename)
+      let successor = Displacement.Successor(
+        name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
+      // A removed file that comes back is unrelated to the file that it replaces.
+      let isRelated = isVersion || rename.placeInTrash == nil
+      inherited = try await displacement.displace(target, in: rename.to, by: isRelated ? successor : nil, &edit)
+      try await history.pass(from: before, to: successor.attributes, &edit)
     }
+    try await displacement.move(&history, of: before, rename, &edit)
+    let moved = try await self.put(entry, rename, &edit)
+    if target == nil { inherited = try await displacement.versions(forNew: moved, in: rename.to, &edit) }
+    history.add(inherited)
+    try await history.store(in: moved, &edit)
     return entry.fileID
+  }
+
+  /// Gives each of two entries the name of the other one.
+  private func exchange(
+    _ entry: DirectoryEntry, with other: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    guard other.type != .credential else { throw .wrongType }
+    try await edit.checkSticky(other.fileID, in: rename.to)
+    try await self.requireMovable(other, rename.reversed, &edit)
+    var sides: [(entry: DirectoryEntry, rename: Rename, attributes: AttributesPart, history: FileHistory)] = []
+    for (entry, rename) in [(entry, rename), (other, rename.reversed)] {
+      let history = try await FileHistory(of: entry, in: rename.from, &edit)
+      sides.append((entry, rename, try await edit.attributes(of: entry.fileID), history))
+      try await edit.removeEntry(entry.name, in: rename.from)
+    }
+    for (var side, opposite) in zip(sides, sides.reversed()) {
+      try await edit.inheritAccess(from: opposite.attributes, for: side.entry, side.rename)
+      let after = try await edit.attributes(of: side.entry.fileID)
+      try await side.history.pass(from: side.attributes, to: after, &edit)
+      try await displacement.move(&side.history, of: side.attributes, side.rename, &edit)
+      let moved = try await self.put(side.entry, side.rename, &edit)
+      try await side.history.store(in: moved, &edit)
+    }
+  }
+
+  /// Requires that an entry may take the name of another one.
+  ///
+  /// - Returns: false if the target had no inode, and was removed.
+  private func requireReplaceable(
+    _ target: DirectoryEntry, by entry: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) -> Bool {
+    if rename.noReplace { throw .alreadyExists }
+    // The file is new. Resolve the path again to find out whether it goes to the trash.
+    if rename.expectsFreeName, !InjectedServiceFault.deleteFilesCreatedDuringRename.isEnabled {
+      throw .keyOutdated(target.fileID)
+    }
+    if try await edit.removeDanglingEntry(target, from: rename.to) { return false }
+    try await edit.checkSticky(target.fileID, in: rename.to)
+    if try displacement.keepsContents() {
+      guard target.fileID == rename.checkedTarget else { throw .keyOutdated(target.fileID) }
+    } else if (entry.type == .directory) != (target.type == .directory) {
+      throw entry.type == .directory ? .notDirectory : .isDirectory
+    }
+    guard target.type != .credential else { throw .wrongType }
+    // The renamed file is inside the directory that it would replace.
+    guard target.fileID != rename.from.fileID, !rename.sourceAncestors.contains(target.fileID) else { throw .notEmpty }
+    return true
   }
 
   /// Requires that a file or directory may be moved to the new parent. Does not check names.
@@ -262,27 +274,15 @@ extension Filesystem {
     if try await self.containsCredential(entry) { throw .wrongType }
   }
 
-  /// Adds the new entry of a renamed inode.
-  ///
-  /// - Parameter former: the access rules of the replaced file; nil for none.
+  /// Adds and returns the new entry of a renamed inode.
   private func put(
-    _ entry: DirectoryEntry, _ rename: Rename, replacing former: AccessRules?, _ edit: inout Edit
-  ) async throws(FilesystemError) {
-    if let inheritance = rename.inheritance, let former, entry.type == .file {
-      let group = try edit.originalRecord(of: rename.from).attributes.part.rules.group
-      try await edit.inheritReplacedFileRules(inheritance, from: former, for: entry.fileID, madeWithGroup: group)
+    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    let moved = try await edit.insertMoved(entry, as: rename.toName, rename)
+    if rename.from.fileID == rename.to.fileID, entry.type == .file, rename.placeInTrash == nil {
+      self.recentRenames.note(moved, formerName: entry.name, in: rename.to, edit)
     }
-    var entry = entry
-    entry.name = rename.toName
-    if rename.from.fileID != rename.to.fileID {
-      // Principals with a readcap for a former directory of the inode may also have the inode's key.
-      let wasExposed = entry.isCompromised(in: try edit.originalRecord(of: rename.from).content.part.keyEpoch)
-      let left = Self.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors)
-      entry.isMarkedCompromised = try await edit.anyHasReadcaps(left) || wasExposed
-      entry.safeInDirectoryEpoch = try edit.originalRecord(of: rename.to).content.part.keyEpoch
-    }
-    try await edit.insertUnchecked(entry, in: rename.to)
-    try await edit.changeParent(entry.fileID, from: rename.from.fileID, to: rename.to.fileID)
+    return moved
   }
 
   /// Whether there is a credential at any depth below a directory. Credentials contain their path, so nothing above one
@@ -296,31 +296,51 @@ extension Filesystem {
   }
 }
 
+extension Filesystem.Rename {
+  /// A rename within one directory, to a free name.
+  init(_ name: PathComponent, to newName: PathComponent, in directory: InodeState) {
+    self.init(
+      from: directory, fromName: name, to: directory, toName: newName, noReplace: true, sourceAncestors: [],
+      targetAncestors: [])
+  }
+}
+
 extension Edit {
-  /// The access rules of a file; nil for other types.
-  fileprivate mutating func regularFileRules(of entry: DirectoryEntry) async throws(FilesystemError) -> AccessRules? {
-    guard entry.type == .file else { return nil }
-    return try await self.draft(entry.fileID).currentAttributes?.rules
+  /// Adds and returns an entry in the new directory of a rename. The caller must remove the old entry.
+  mutating func insertMoved(
+    _ entry: DirectoryEntry, as name: PathComponent, _ rename: Filesystem.Rename
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    var entry = entry
+    entry.name = name
+    if rename.from.fileID != rename.to.fileID {
+      // Principals with a readcap for a former directory of the inode may also have the inode's key.
+      let wasExposed = entry.isCompromised(in: try self.originalRecord(of: rename.from).content.part.keyEpoch)
+      let left = Filesystem.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors)
+      entry.isMarkedCompromised = try await self.anyHasReadcaps(left) || wasExposed
+      entry.safeInDirectoryEpoch = try self.originalRecord(of: rename.to).content.part.keyEpoch
+    }
+    try await self.insertUnchecked(entry, in: rename.to)
+    try await self.changeParent(entry.fileID, from: rename.from.fileID, to: rename.to.fileID)
+    return entry
   }
 
   /// Makes a file take over access rules of the file that it replaces. A file with several names takes over no mode,
   /// because the mode applies to all of its names: with `ReplacedFileInheritance.all`, this does nothing for it. It can
   /// still take over the group and access list, because some programs save a new version through a hard link.
-  fileprivate mutating func inheritReplacedFileRules(
-    _ inheritance: ReplacedFileInheritance, from former: AccessRules, for file: FileID, madeWithGroup group: TreePath
+  fileprivate mutating func inheritAccess(
+    from former: AttributesPart, for entry: DirectoryEntry, _ rename: Filesystem.Rename
   ) async throws(FilesystemError) {
-    var draft = try await self.draft(file)
-    guard inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, var attributes = draft.currentAttributes
+    let draft = try await self.draft(entry.fileID)
+    guard let inheritance = rename.inheritance, former.type == .file, entry.type == .file,
+      inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, let own = draft.currentAttributes?.rules
     else { return }
-    let rules = attributes.rules.inheritingFromReplacedFile(
-      former, inheriting: inheritance, directoryGroup: group, by: self.caller)
-    guard rules != attributes.rules else { return }
-    attributes.rules = rules
-    attributes.version = draft.version
-    attributes.changed = self.time
-    attributes.actingFor = Self.actingFor(self.caller, self.filesystem.identity.path)
-    draft.attributes = attributes
-    self.put(draft)
+    let group = try self.originalRecord(of: rename.from).attributes.part.rules.group
+    let rules = own.inheritingFromReplacedFile(
+      former.rules, inheriting: inheritance, directoryGroup: group, by: self.caller)
+    guard rules != own else { return }
+    try await self.changeAttributes(of: entry.fileID) { $0.rules = rules }
+    // Keys go with the access list.
+    try await self.shareKey(of: entry, withHoldersOf: former.readcaps)
   }
 
   /// Whether any of these directories has readcaps.

@@ -34,9 +34,12 @@ extension Filesystem {
     _ path: some FileReferenceConvertible, to size: UInt64, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     if size == 0, request.replacementTrashPolicy != .nothing {
-      let (place, _, known, _) = try await self.resolveExistingFile(path, for: request.caller, follow: true)
-      try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
-      try await self.keepVersionBeforeTruncating(place, request)
+      try await self.retryingOutdatedKeys { () throws(FilesystemError) in
+        let (place, _, known, _) = try await self.resolveExistingFile(
+          path, for: request.caller, follow: true, rotating: .ofDirectories)
+        try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
+        try await self.versions.keepBeforeTruncating(place, request)
+      }
     }
     return try await self.changeContentAtPath(path, .truncate(to: size), request)
   }

@@ -49,7 +49,9 @@ package final class Filesystem: Sendable {
   let fullDisk: FullDiskMonitor = FullDiskMonitor()
   let earlyDeletions: EarlyDeletionLog = EarlyDeletionLog()
   package var trashKeeper: TrashKeeper { TrashKeeper(filesystem: self) }
-  let recentVersions = RecentVersions()
+  var trash: Trash { Trash(filesystem: self) }
+  var versions: Versions { Versions(filesystem: self) }
+  let recentRenames: RecentRenames = RecentRenames()
   let content: FileContentIO
   let signer: RecordSigner
   let agreementKey: AgreementPrivateKey

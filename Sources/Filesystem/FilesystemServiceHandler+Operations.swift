@@ -207,11 +207,12 @@ extension FilesystemServiceHandler {
     guard !request.hasExpected || request.kind == .unchanged else { throw .invalid(field: "expected") }
     guard request.toTrash || !request.withContents else { throw .invalid(field: "with_contents") }
     let goesToTrash = request.toTrash || request.minimumAgeSeconds > 0
-    let keeping: Filesystem.TrashPolicy =
+    let keeping: TrashPolicy =
       request.withContents ? .withContents : goesToTrash ? .filesAndEmptyDirectories : .nothing
     var asked = try OperationContext(caller, request.hasOperation ? request.operation : nil)
     asked.defaultSecondsInTrash = request.keptSeconds
     asked.minimumAgeForTrash = request.minimumAgeSeconds
+    asked.deletesVersions = request.withVersions
     let item = try await self.filesystem.remove(FileReference(request), expecting: kind, keeping: keeping, asked)
     return .with { if let item { $0.trash = item.message } }
   }

@@ -18,7 +18,7 @@ package struct ListedEntry: Hashable, Sendable {
 
   /// Estimated size in a message.
   var byteCount: Int {
-    let nameByteCount = self.name.bytes.count * (self.trash == nil ? 1 : 3)
+    let nameByteCount = self.name.bytes.count * (self.trash == nil ? 1 : 4)
     return 64 + nameByteCount + (self.info?.messageByteCount ?? 0)
   }
 }

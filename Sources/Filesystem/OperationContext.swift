@@ -13,12 +13,14 @@ package struct OperationContext: Sendable {
   /// Whether no earlier attempt of the operation can have been applied.
   package var isFirstAttempt = false
   /// Which replaced files go to the trash.
-  package var replacementTrashPolicy = Filesystem.TrashPolicy.nothing
+  package var replacementTrashPolicy = TrashPolicy.nothing
   /// Seconds for which removed and replaced files are kept where no directory has a rule of its own.
   package var defaultSecondsInTrash: UInt32 = 0
   /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
   /// request comes from a program that does not know about the trash.
   package var minimumAgeForTrash: UInt32 = 0
+  /// Whether a removal that deletes a file also deletes its former versions.
+  package var deletesVersions: Bool = false
   /// An item in the trash that uploads with this context must not displace, because it is being restored.
   package var protectedFile: FileID?
 

@@ -21,9 +21,6 @@ package struct TrashName: Hashable, Sendable {
   /// The longest retention: ten years.
   package static let keptSecondsMax: UInt32 = 315_360_000
 
-  /// Possible values of ``uniqueNumber``, all with eight digits.
-  package static let uniqueNumbers: ClosedRange<UInt32> = 10_000_000...99_999_999
-
   /// The reason why an item is in the trash.
   package enum Kind: Hashable, Sendable {
     case version

@@ -16,7 +16,7 @@ struct RemovedFileTests {
   /// - Parameter version: the expected version; nil for that of the description.
   private func remove(
     _ text: String, ifStill read: FileInfo, at version: Version? = nil, of filesystem: Filesystem,
-    keeping: Filesystem.TrashPolicy = .nothing, _ request: OperationContext? = nil
+    keeping: TrashPolicy = .nothing, _ request: OperationContext? = nil
   ) async throws {
     try await filesystem.remove(
       path(text), expecting: .unchanged(ExpectedFile(read.fileID, at: version ?? read.version)), keeping: keeping,

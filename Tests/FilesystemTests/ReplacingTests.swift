@@ -14,7 +14,7 @@ struct ReplacingTests {
   private static let day: UInt32 = 86_400
 
   private func request(
-    _ keeping: Filesystem.TrashPolicy, else seconds: UInt32 = 0, as caller: CallerIdentity = InProcessDomain.owner
+    _ keeping: TrashPolicy, else seconds: UInt32 = 0, as caller: CallerIdentity = InProcessDomain.owner
   ) -> OperationContext {
     var request = OperationContext(caller: caller)
     request.replacementTrashPolicy = keeping

@@ -52,7 +52,7 @@ struct TwoServicesTests {
       let rename = Filesystem.Rename(
         from: root, fromName: try PathComponent("e"), to: root, toName: entry.name, noReplace: false,
         sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
-      _ = try await one.performRename(rename, &replacement)
+      _ = try await one.performRename(rename, Displacement(keepingNothing: one, one.asOwner), &replacement)
       try await other.put("/d/y", [3])
       #expect(try await one.commit(&replacement) == nil)
       #expect(try await one.get("/d/y") == [3])
@@ -112,7 +112,7 @@ struct TwoServicesTests {
       let rename = Filesystem.Rename(
         from: root, fromName: try PathComponent("site"), to: root, toName: try PathComponent("place"), noReplace: true,
         sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
-      _ = try await one.performRename(rename, &edit)
+      _ = try await one.performRename(rename, Displacement(keepingNothing: one, one.asOwner), &edit)
       try await other.add(domain.principal(.user, "/site/people/ann"))
       #expect(try await one.commit(&edit) == nil)
       await #expect(throws: FilesystemError.wrongType) { try await one.move("/site", to: "/place") }

@@ -177,14 +177,14 @@ struct VersionTests {
   }
 
   @Test(
-    "Of a file that is replaced again and again, the first version and a few others are kept", arguments: [false, true])
+    "Of a file that is replaced again and again, the first versions and the newest are kept", arguments: [false, true])
   func burst(isLarge: Bool) async throws {
     try await InProcessDomain.withClock(isLarge: isLarge) { _, filesystem in
       try await self.keep(Self.month, filesystem)
       try await filesystem.put("/counter", [0])
       for number in UInt8(1)...40 { try await filesystem.put("/counter", [number], as: self.request()) }
       let contents = try await self.contents(filesystem)
-      #expect(contents.count == VersionThinning.burstCountMax && contents.contains([0]))
+      #expect(contents.count == VersionThinning.burstCountMax && contents.first == [0] && contents.last == [39])
       // Other files are not affected.
       try await filesystem.put("/other", [1])
       try await filesystem.put("/other", [2], as: self.request())
@@ -204,20 +204,26 @@ struct VersionTests {
       try await self.keep(Self.month, filesystem)
       let long = "/" + String(repeating: "x", count: 240)
       for name in ["/removed", "/replaced", "/linked", long] { try await filesystem.put(name, text) }
-      try await filesystem.put("/lock", Array("4194304\n".utf8))
+      let lock = try await filesystem.put("/lock", Array("4194304\n".utf8))
+      try await filesystem.put("/empty", [])
+      _ = try await filesystem.makeSymbolicLink(path("/symbolic"), target: text, filesystem.asOwner)
       _ = try await filesystem.makeLink(path("/linked"), as: path("/link"), filesystem.asOwner)
       clock.advance(seconds: Int64(Self.hour) + 1)
       try await filesystem.put("/new", text)
       try await filesystem.put("/newer", text)
-      for name in ["/removed", "/linked", "/lock", "/new", long] { try await remove(name) }
+      try await filesystem.group.keepOpen([OpenInode(lock.fileID, opening: .random())], closed: [])
+      for name in ["/lock", "/removed", "/linked", "/new", "/empty", "/symbolic", long] { try await remove(name) }
       _ = try await filesystem.rename(path("/newer"), to: path("/replaced"), noReplace: false, request)
       let names = try await self.trash(filesystem).map { $0.split(separator: "-").last.map(String.init) }
-      #expect(Set(names) == ["removed", "replaced"] && names.count == 2)
+      #expect(Set(names) == ["removed", "replaced", "empty", "symbolic"] && names.count == 4)
       #expect(try await filesystem.names("/").contains("link"))
       // The file at that name is new now.
       try await filesystem.put("/newest", text)
       _ = try await filesystem.rename(path("/newest"), to: path("/replaced"), noReplace: false, request)
-      #expect(try await self.trash(filesystem).count == 2)
+      #expect(try await self.trash(filesystem).count == 4)
+      // A file with versions is not temporary.
+      try await remove("/replaced")
+      #expect(try await self.trash(filesystem).count == 5)
     }
   }
 

@@ -46,9 +46,10 @@ struct VersionThinningTests {
   @Test("Of a file that is replaced all the time, few versions are kept; one that existed for long always is")
   func burst() {
     let recent = (0..<Int64(VersionThinning.burstCountMax)).map { 1_000 - $0 }
-    #expect(VersionThinning.keeps(created: 999, replaced: 1_000, after: recent.dropLast()))
-    #expect(!VersionThinning.keeps(created: 999, replaced: 1_000, after: recent))
-    #expect(VersionThinning.keeps(created: 0, replaced: 1_000, after: recent))
-    #expect(VersionThinning.keeps(created: 4_999, replaced: 5_000, after: recent))
+    #expect(!VersionThinning.isBurst(recent.dropLast(), at: 1_000))
+    #expect(VersionThinning.isBurst(recent, at: 1_000))
+    #expect(!VersionThinning.isBurst(recent, at: 5_000))
+    #expect(VersionThinning.wasShortLived(created: 999, replaced: 1_000))
+    #expect(!VersionThinning.wasShortLived(created: 0, replaced: 1_000))
   }
 }

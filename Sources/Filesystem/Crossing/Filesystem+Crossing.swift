@@ -105,7 +105,7 @@ extension Filesystem {
         step.links = links
         // An upload gets its final permissions together with its name, and the extended attributes of a replaced file.
         if var attributes = draft.attributes,
-          attributes.rules != record.attributes.part.rules
+          attributes.rules != record.attributes.part.rules || attributes.readcaps != record.attributes.part.readcaps
             || attributes.extendedAttributes != record.attributes.part.extendedAttributes
         {
           attributes.version = step.version

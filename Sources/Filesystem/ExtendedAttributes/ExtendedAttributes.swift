@@ -24,6 +24,8 @@ package struct ExtendedAttributes: Hashable, Sendable {
   var unix: UnixAttributes?
   /// Stored as the attribute ``trashName``, which callers cannot access by name.
   var trash: TrashRule?
+  /// A file's former versions. They get only the room that the attributes leave.
+  var versions: VersionList?
 
   package init() {}
 
@@ -35,6 +37,8 @@ package struct ExtendedAttributes: Hashable, Sendable {
   private static let trashName = "blocktree.trash"
   /// Size that sealing adds.
   private static let sealOverheadByteCount = 28
+  /// Size of the tag and the length before the list of versions.
+  private static let fieldOverheadByteCount: Int = 3
 
   static func check(_ name: String) throws(FilesystemError) {
     guard name.hasPrefix(Self.namespace), name.utf8.count > Self.namespace.utf8.count,
@@ -72,6 +76,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
     if sealed.isEmpty { return }
     let bytes = try cipher.open(sealed, as: .extendedAttributes)
     guard let message = try? Blocktree_V1_ExtendedAttributes(serializedBytes: bytes) else { throw .malformed }
+    if message.hasVersions { self.versions = VersionList(bytes: Array(message.versions)) }
     for attribute in message.attributes {
       if attribute.name == Self.unixName {
         guard let message = try? Blocktree_V1_UnixAttributes(serializedBytes: attribute.value) else { throw .malformed }
@@ -89,7 +94,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
   ///
   /// - Throws: `limitReached` when they are too large together.
   func sealed(with cipher: SectorCipher) throws(FilesystemError) -> [UInt8] {
-    if self.valuesByFullName.isEmpty, self.unix == nil, self.trash == nil { return [] }
+    if self.valuesByFullName.isEmpty, self.unix == nil, self.trash == nil, self.versions == nil { return [] }
     var message = Blocktree_V1_ExtendedAttributes()
     // Keep the attributes sorted: these names come before "user.".
     if let trash = self.trash {
@@ -97,17 +102,24 @@ package struct ExtendedAttributes: Hashable, Sendable {
     }
     if let unix = self.unix { message.attributes.append(try Self.makeAttributeMessage(Self.unixName, unix.message)) }
     message.attributes += self.messages
-    guard let bytes: [UInt8] = try? message.serializedBytes() else { throw .sector(.internalFault("attributes")) }
-    guard bytes.count + Self.sealOverheadByteCount <= RecordLimits.extendedAttributesByteCountMax else {
-      throw .limitReached("extended attributes")
+    var bytes = try Self.serialize(message)
+    let room = RecordLimits.extendedAttributesByteCountMax - Self.sealOverheadByteCount - bytes.count
+    guard room >= 0 else { throw .limitReached("extended attributes") }
+    if let versions, room >= Self.fieldOverheadByteCount {
+      message.versions = Data(versions.bytes(countMax: room - Self.fieldOverheadByteCount))
+      bytes = try Self.serialize(message)
     }
     do { return try cipher.seal(bytes, as: .extendedAttributes) } catch { throw .sector(.internalFault("seal")) }
+  }
+
+  private static func serialize(_ message: some SwiftProtobuf.Message) throws(FilesystemError) -> [UInt8] {
+    do { return try message.serializedBytes() } catch { throw .sector(.internalFault("attributes")) }
   }
 
   private static func makeAttributeMessage(
     _ name: String, _ message: some SwiftProtobuf.Message
   ) throws(FilesystemError) -> Blocktree_V1_ExtendedAttribute {
-    guard let value: Data = try? message.serializedBytes() else { throw .sector(.internalFault("attributes")) }
+    let value = Data(try Self.serialize(message))
     return .with {
       $0.name = name
       $0.value = value

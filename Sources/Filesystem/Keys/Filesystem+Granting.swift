@@ -66,7 +66,7 @@ extension Filesystem {
       try await self.requireFileOrRootOwner(of: known.record, at: place, writer, request.caller)
       guard state.type != .credential else { throw .wrongType }
       if case .principal(let principal) = subject, state.type == .file {
-        try await self.revokeReadcapsForVersions(of: place, from: principal, writer)
+        try await self.versions.revokeKeys(of: known.record, at: place, from: principal, writer)
       }
       if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
         // The earlier attempt may have failed after its commit, and its task may have ended before that commit. The
@@ -87,6 +87,10 @@ extension Filesystem {
             $0.principal != principal
           } changing: {
             edit, record throws(FilesystemError) in
+            // A file that has replaced this one meanwhile has taken over its readcaps.
+            if state.type == .file, record.links.part.version != known.record.links.part.version {
+              throw .keyOutdated(record.fileID)
+            }
             try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
           }
         }

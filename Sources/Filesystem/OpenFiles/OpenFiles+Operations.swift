@@ -110,7 +110,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     if size == 0 {
       let file = try self.findOpenFile(address, for: request.caller).file
-      try await self.filesystem.keepVersionBeforeTruncating(file, request)
+      try await self.filesystem.versions.keepBeforeTruncating(file, request)
     }
     return try await self.changeContent(address, .truncate(to: size), request)
   }

@@ -51,7 +51,7 @@ extension RoomRequest {
     self.init(writer: upload.request.caller.path, reach: remaining == nil ? .ownItems : .allItems)
     self.protectedFiles = [upload.parent.fileID]
     if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
-    let (keepsVersion, isRequired) = (upload.keptSeconds != nil, upload.request.defaultSecondsInTrash > 0)
+    let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
     self.upload = UploadPart(
       file: upload.fileID, directory: upload.parent, replacedName: upload.mustBeNew ? nil : upload.name,
       remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired,

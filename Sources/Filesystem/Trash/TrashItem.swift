@@ -3,7 +3,7 @@
 internal import BlocktreeSchema
 package import Inodes
 internal import SwiftProtobuf
-internal import Trust
+package import Trust
 
 /// A removed file or directory that is kept for some time.
 package struct TrashItem: Hashable, Sendable {
@@ -11,6 +11,10 @@ package struct TrashItem: Hashable, Sendable {
   package let nameInDirectory: TrashName
   /// How long the item is kept, in seconds.
   package let keptSeconds: UInt32
+  /// For a version: the present name of its file; nil if it has stayed behind.
+  package var versionOf: PathComponent?
+  /// Whether the file was written after it went to the trash.
+  package private(set) var isChanged: Bool = false
 
   /// - Parameter present: the time in the present rule for the directory, in seconds; nil without a rule. If the
   ///   present rule keeps nothing, the item's own time applies.
@@ -24,12 +28,24 @@ package struct TrashItem: Hashable, Sendable {
     return overridingRuleSeconds.flatMap { $0 > 0 ? $0 : nil } ?? name.keptSeconds
   }
 
+  /// Sets ``isChanged`` from the item's record.
+  mutating func noteChanges(of record: InodeRecord) {
+    let (content, attributes) = (record.content.part, record.attributes.part)
+    // A new key turns a time that a program has set into the time of the content.
+    self.isChanged =
+      self.nameInDirectory.kind != nil && content.modified != attributes.explicitModificationTime
+      && content.modified / 1_000_000 > Int128(self.nameInDirectory.removalTimeMilliseconds)
+  }
+
   var message: Blocktree_V1_TrashItem {
     // A name in the trash can contain any time, so avoid overflows.
     let removed = Int128(self.nameInDirectory.removalTimeMilliseconds) * 1_000_000
     return .with {
       $0.name = self.nameInDirectory.encodedName?.description ?? ""
       $0.originalName = self.nameInDirectory.original.description
+      if let kind = self.nameInDirectory.kind { $0.kind = kind == .version ? .version : .removed }
+      $0.versionOf = self.versionOf?.description ?? ""
+      $0.isChanged = self.isChanged
       $0.removedNs = Int64(clamping: removed)
       $0.keptUntilNs = Int64(clamping: removed + Int128(self.keptSeconds) * 1_000_000_000)
     }

@@ -49,15 +49,14 @@ struct TrashScan: Sendable {
       count += 1
       return true
     }
-    let names = (entries ?? []).compactMap { entry in TrashName(entry.name).map { (name: $0, component: entry.name) } }
     var superfluous: Set<PathComponent> = []
-    for files in Dictionary(grouping: names, by: { $0.name.original }).values where files.count > 2 {
+    for files in try await self.filesystem.versions.longHistories(among: entries ?? [], in: directory) {
       let versions = files.map { file in
         let removed = file.name.removalTimeSeconds
         let kept = TrashItem.keptSeconds(of: file.name, under: keptSeconds)
         return (replaced: removed, age: self.clock.age(removed: removed, keptSeconds: kept))
       }
-      for index in VersionThinning.indexesToDelete(versions) { superfluous.insert(files[index].component) }
+      for index in VersionThinning.indexesToDelete(versions) { superfluous.insert(files[index].entry.name) }
     }
     return superfluous
   }
@@ -208,7 +207,7 @@ struct TrashScan: Sendable {
       guard let present = try await edit.entry(entry.name, in: directory), present.fileID == entry.fileID else {
         return nil
       }
-      try await edit.renameIntoTrash(present, in: directory, as: name)
+      try await Versions.renameWithinTrash(present, in: directory, to: name, &edit)
       guard try await self.filesystem.commit(&edit) != nil else { return nil }
       return try await edit.entry(component, in: directory)
     } catch {

@@ -38,14 +38,12 @@ struct VersionThinning: Sendable {
     return indexes
   }
 
-  /// Whether to keep a file that is being replaced as a version.
+  /// Whether a file has so many recent versions that a new one takes the place of a short-lived one.
   ///
-  /// - Parameters:
-  ///   - created: when the file was created.
-  ///   - replaced: the present time.
-  ///   - versions: the times when the existing versions were replaced.
-  static func keeps(created: Int64, replaced: Int64, after versions: [Int64]) -> Bool {
-    if replaced - created >= Self.burstDuration { return true }
-    return versions.count { replaced - $0 < Self.burstDuration } < Self.burstCountMax
+  /// - Parameter versions: the times when the existing versions were replaced.
+  static func isBurst(_ versions: [Int64], at now: Int64) -> Bool {
+    versions.count { now - $0 < Self.burstDuration } >= Self.burstCountMax
   }
+
+  static func wasShortLived(created: Int64, replaced: Int64) -> Bool { replaced - created < Self.burstDuration }
 }

@@ -47,7 +47,10 @@ extension Edit {
     var rules = AccessRules(owner: owner, group: parentRules.group, mode: upload.mode)
     var extendedAttributes = ExtendedAttributes()
     extendedAttributes.unix = try self.newFileUnixAttributes(upload.unix, .file, in: upload.parent)
-    if let present = try await self.entry(upload.name, in: upload.parent) {
+    var readcaps: [Readcap] = []
+    var history = FileHistory(in: upload.parent)
+    let present = try await self.entry(upload.name, in: upload.parent)
+    if let present {
       guard !upload.mustBeNew || InjectedServiceFault.replaceNewFiles.isEnabled else { throw .alreadyExists }
       let isLink = upload.takesName && present.type == .symbolicLink
       guard present.type == .file || isLink else { throw present.type == .directory ? .isDirectory : .wrongType }
@@ -67,37 +70,28 @@ extension Edit {
         try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
         try await self.checkSticky(present.fileID, in: upload.parent)
       }
-      // The new file keeps the permissions and extended attributes of the replaced one.
+      // The new file keeps the permissions, key holders and extended attributes of the replaced one.
       if !isLink {
-        rules = oldRules
-        extendedAttributes = self.preservedExtendedAttributes(of: oldContent, oldAttributes, present)
+        (rules, readcaps) = (oldRules, oldAttributes.readcaps)
+        extendedAttributes = try await self.preservedExtendedAttributes(of: present)
       }
-      if let keptSeconds = upload.keptSeconds, oldContent.size > 0, present.fileID != upload.copiedFile,
-        self.keepsVersion(old, named: upload.name, in: upload.parent)
-      {
-        // The file must be copied, because it has other names. This error makes the caller resolve the path again, and
-        // then copy the file.
-        if !isLink, let links = old.currentLinks, Filesystem.mustCopyToTrash(oldContent, links) {
-          throw .keyOutdated(present.fileID)
-        }
-        try await self.renameIntoTrash(present, in: upload.parent, for: keptSeconds)
-      } else {
-        try await self.removeEntry(upload.name, in: upload.parent)
-        try await self.removeInodeLink(present.fileID, from: upload.parent.fileID)
-      }
+      let successor = Displacement.Successor(name: upload.name, attributes: oldAttributes)
+      history.add(try await upload.displacement.displace(present, in: upload.parent, by: successor, &self))
     } else {
       guard upload.replaced == nil else { throw .fileChanged }
       try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
     }
-    try await self.insertUploadedFile(
-      upload, as: upload.name, change: change, rules, extendedAttributes)
+    let entry = try await self.insertUploadedFile(upload, as: upload.name, change: change, rules, extendedAttributes)
+    try await self.shareKey(of: entry, withHoldersOf: readcaps)
+    if present == nil { history.add(try await upload.displacement.versions(forNew: entry, in: upload.parent, &self)) }
+    try await history.store(in: entry, &self)
   }
 
   /// Adds the entry and the record of an uploaded file. The name must be free.
   mutating func insertUploadedFile(
     _ upload: Filesystem.Upload, as name: PathComponent, change: FileContentIO.ChangedContent, _ rules: AccessRules,
     _ extendedAttributes: ExtendedAttributes
-  ) async throws(FilesystemError) {
+  ) async throws(FilesystemError) -> DirectoryEntry {
     let acting = Self.actingFor(self.caller, self.filesystem.identity.path)
     var draft: RecordDraft
     if let stored = upload.stored {
@@ -131,5 +125,6 @@ extension Edit {
     var entry = DirectoryEntry(name: name, fileID: upload.fileID, type: .file, key: upload.key)
     entry.safeInDirectoryEpoch = try self.originalRecord(of: upload.parent).content.part.keyEpoch
     try await self.insertUnchecked(entry, in: upload.parent)
+    return entry
   }
 }

@@ -36,16 +36,21 @@ extension Filesystem {
         hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
         isReached: place.mayPassAllParents, mustBeNew: mustBeNew,
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
-        keptSeconds: mustBeNew ? nil : try await self.trashRetentionSeconds(replacing: place, request),
+        displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
         change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
     }
   }
 
-  /// Begins to copy a file to the trash of its directory; nil when the directory was removed.
-  ///
-  /// This process writes the copy with its own permissions, because the caller may not be permitted to add files there.
-  func beginTrashCopy(
-    of name: PathComponent, at path: TreePath, in parent: InodeState
+  func displacement(byUploadTo place: ResolvedPath, mustBeNew: Bool, _ request: OperationContext) async -> Displacement
+  {
+    let retention = Retention(.upload, mustBeNew ? .nothing : request.replacementTrashPolicy, request)
+    return await self.trash.displacement(at: place, retention, request)
+  }
+
+  /// Begins an upload that the caller names in an edit of its own; nil when the directory was removed. Checks no
+  /// permissions.
+  func beginNamelessUpload(
+    like name: PathComponent, in parent: InodeState, _ request: OperationContext
   ) async throws(FilesystemError) -> Upload? {
     guard let volume = try await self.volumeForChildrenIfPresent(of: parent) else { return nil }
     let fileID = try await self.numbers.next(in: volume)
@@ -53,9 +58,9 @@ extension Filesystem {
       fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Self.randomContentID(),
       modified: self.now())
     return Upload(
-      filesystem: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
+      filesystem: self, fileID: fileID, key: FileKey.random(), path: FileReference(.root), parent: parent, name: name,
       isReached: true, mustBeNew: true, takesName: true, replaced: nil, mode: Mode(truncating: 0o600), unix: nil,
-      request: OperationContext(caller: .principal(self.identity.path)),
+      request: request, displacement: Displacement(keepingNothing: self, request),
       change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.now())
   }
 

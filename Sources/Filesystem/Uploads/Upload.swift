@@ -33,12 +33,8 @@ extension Filesystem {
     let mode: Mode
     let unix: UnixAttributes?
     var request: OperationContext
-    /// How long a replaced file stays in the trash, in seconds; nil to delete it.
-    var keptSeconds: UInt32?
-    /// The replaced file, if a copy of it is in the trash already.
-    var copiedFile: FileID?
-    /// Whether to delete the replaced file, because keeping it has failed.
-    var lacksSpaceForVersion = false
+    /// Handles the replaced file, by the rule at the last path lookup.
+    var displacement: Displacement
     /// The stored content or, with `isSealed`, the stored content and one more piece.
     var change: FileContentIO.ChangedContent
     /// Whether `change` contains a sealed piece that must be committed.
@@ -110,7 +106,7 @@ extension Filesystem {
       try await self.append([UInt8](repeating: 0, count: Int(count - head - holes)))
     }
 
-    /// Seals the buffer, which must end at a sector boundary. Adds it to the sealed piece if that has room.
+    /// Seals the buffer, which must end with a sector or the file. Adds it to the sealed piece if that has room.
     private mutating func sealBuffer() async throws(FilesystemError) {
       if self.buffer.isEmpty { return }
       let buffer = self.buffer
@@ -266,50 +262,25 @@ extension Filesystem {
             else { return nil }
             (self.parent, self.name, self.isReached) = (parent, name, place.mayPassAllParents)
             (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
-            self.keptSeconds =
-              self.lacksSpaceForVersion
-              ? nil : try await filesystem.trashRetentionSeconds(replacing: place, self.request)
-            if let keptSeconds, place.found?.state.fileID != self.copiedFile,
-              try await filesystem.copyToTrashIfLinked(place, for: keptSeconds)
-            {
-              self.copiedFile = place.found?.state.fileID
-            }
+            self.displacement = await filesystem.displacement(
+              byUploadTo: place, mustBeNew: self.mustBeNew, self.request)
           }
           isLookedUp = false
           return try await self.commitWithName(change)
         } catch {
-          if self.keptSeconds != nil, self.request.defaultSecondsInTrash == 0, error.mayBeCausedByKeepingVersion {
-            // At a limit, users must still be able to save files.
-            self.lacksSpaceForVersion = true
-            return nil
-          }
           guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
           return nil
         }
       }
     }
 
-    /// Adds the content to the trash, as a copy of a file.
-    ///
-    /// - Parameter entry: the present name of the original.
-    mutating func finish(
-      as name: TrashName, copying original: InodeRecord, _ entry: DirectoryEntry
-    ) async throws(FilesystemError) {
-      guard let component = name.encodedName else { throw .limitReached("name in the trash") }
-      let change = try await self.completeContent()
-      let upload = self
-      let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.estimatedByteCount(of: change)) {
-        edit throws(FilesystemError) in
-        edit.caller = upload.request.caller
-        edit.roomRequest = RoomRequest(upload, storing: change.content, isLast: true)
-        guard try await edit.entry(component, in: upload.parent) == nil else { throw .contended }
-        let extendedAttributes = edit.preservedExtendedAttributes(
-          of: original.content.part, original.attributes.part, entry)
-        try await edit.insertUploadedFile(
-          upload, as: component, change: change, original.attributes.part.rules, extendedAttributes)
-        return upload.fileID
+    /// Returns the complete content, with so little left to store that a commit has room for another upload.
+    mutating func completeContentForSharedCommit() async throws(FilesystemError) -> FileContentIO.ChangedContent {
+      if self.isSealed || self.buffer.count > Self.bufferByteCount / 4 {
+        try await self.sealBuffer()
+        try await self.storePiece()
       }
-      guard try await self.filesystem.commitDirectoryChange(self.parent, request) != nil else { throw .contended }
+      return try await self.completeContent()
     }
 
     /// Estimated size of the commit that gives the content its name.
@@ -346,9 +317,10 @@ extension Filesystem {
         return self.fileID
       }
       return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in
-        if let record = try await self.filesystem.commitDirectoryChange(self.parent, request) {
-          return self.filesystem.info(of: record, key: self.key)
+        let record = try await self.displacement.run { () throws(FilesystemError) in
+          try await self.filesystem.commitDirectoryChange(self.parent, request)
         }
+        if let record { return self.filesystem.info(of: record, key: self.key) }
         guard let info = try await self.resultOfEarlierAttempt(change.content) else { throw .notFound }
         return info
       }

@@ -1,0 +1,320 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Synchronization
+internal import Trust
+
+/// Carries out the decision of ``Retention`` in the commit of the operation that takes a file's name or content.
+///
+/// An edit must not wait for a copy, and does not know whether its commit will fit. So ``run(_:)`` repeats the commit
+/// after making a copy, or with less to keep.
+final class Displacement: Sendable {
+  private struct State {
+    /// The file that the last attempt needed a copy of.
+    var fileToCopy: (entry: DirectoryEntry, directory: InodeState)?
+    var copy: TrashCopy?
+    /// More than one, because the file can change during a copy.
+    var remainingCopyCount: Int = 3
+    var copyFailure: FilesystemError?
+    var hasMovedVersions: Bool = false
+    var hasKeptFile: Bool = false
+    var hasDeletedVersions: Bool = false
+    var mayMoveVersions: Bool = true
+    var mayKeepFile: Bool = true
+    var newItem: TrashName?
+  }
+
+  /// A version's time may be this many milliseconds ahead, so that it follows one from a process with a faster clock.
+  private static let clockDifferenceMax: Int64 = 60_000
+
+  private let filesystem: Filesystem
+  private let retention: Retention
+  private let request: OperationContext
+  /// How long to keep the file; nil to delete it. An error matters only for a file that is worth keeping.
+  private let keptSeconds: Result<UInt32?, FilesystemError>
+  private let state: Mutex<State> = Mutex(State())
+
+  init(
+    _ filesystem: Filesystem, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
+    _ request: OperationContext
+  ) {
+    self.filesystem = filesystem
+    self.retention = retention
+    self.keptSeconds = keptSeconds
+    self.request = request
+  }
+
+  convenience init(keepingNothing filesystem: Filesystem, _ request: OperationContext) {
+    self.init(filesystem, Retention(.rename, .nothing, request), keptSeconds: .success(nil), request)
+  }
+
+  /// Whether a directory goes to the trash with its contents.
+  func keepsContents() throws(FilesystemError) -> Bool {
+    guard self.retention.policy == .withContents else { return false }
+    return try self.keptSeconds.get() != nil
+  }
+
+  /// False if the file is deleted whatever its properties are.
+  var mayKeepFile: Bool { self.keptSeconds != .success(nil) && self.state.withLock { $0.mayKeepFile } }
+
+  /// The name that the last attempt gave the file in the trash.
+  var newItem: TrashName? { self.state.withLock { $0.newItem } }
+
+  // MARK: Attempts
+
+  /// Runs `commit`, whose edit uses this displacement, until it succeeds or the trash is not the cause of its error.
+  func run(
+    _ commit: () async throws(FilesystemError) -> InodeRecord?
+  ) async throws(FilesystemError) -> InodeRecord? {
+    var result: DirectoryChangeResponse
+    repeat {
+      do throws(FilesystemError) { result = .success(try await commit()) } catch { result = .failure(error) }
+    } while await self.prepareRetry(after: &result)
+    let state = self.state.withLock { $0 }
+    await state.copy?.deleteUnlessNamed()
+    let record = try result.get()
+    if state.newItem != nil || state.hasDeletedVersions { await self.filesystem.trashKeeper.requestScan() }
+    return record
+  }
+
+  /// Returns true at most six times: for three copies, and three times to keep less.
+  private func prepareRetry(after result: inout DirectoryChangeResponse) async -> Bool {
+    guard case .failure(let failure) = result else { return false }
+    if let (entry, directory) = self.state.withLock({ $0.fileToCopy.take() }), case .keyOutdated = failure {
+      await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
+      self.state.withLock { $0.remainingCopyCount -= 1 }
+      do throws(FilesystemError) {
+        let copy = try await TrashCopy.make(of: entry, in: directory, self.filesystem, self.request)
+        self.state.withLock { $0.copy = copy }
+      } catch {
+        result = .failure(error)
+        guard error.mayBeCausedByKeeping else { return false }
+        self.state.withLock { $0.copyFailure = error }
+      }
+      return true
+    }
+    guard failure.mayBeCausedByKeeping else { return false }
+    if let copy = self.state.withLock({ $0.copy.take() }) {
+      await copy.deleteUnlessNamed()
+      self.state.withLock { $0.copyFailure = failure }
+      return true
+    }
+    return self.state.withLock { state in
+      if state.hasMovedVersions, state.mayMoveVersions {
+        state.mayMoveVersions = false
+      } else if state.hasKeptFile, state.mayKeepFile, self.retention.mayDeleteInstead {
+        state.mayKeepFile = false
+      } else {
+        return false
+      }
+      return true
+    }
+  }
+
+  // MARK: Edits
+
+  /// Renames versions along with their file, unless an earlier attempt had no room for them.
+  func move(
+    _ history: inout FileHistory, of file: AttributesPart, _ rename: Filesystem.Rename, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    try await history.follow(rename, of: file, hasRoom: self.state.withLock { $0.mayMoveVersions }, &edit)
+    if !history.versions.isEmpty { self.state.withLock { $0.hasMovedVersions = true } }
+  }
+
+  /// Removes a name. The caller must have checked the permissions.
+  func remove(_ entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError) {
+    if !self.request.deletesVersions,
+      let saved = try await self.filesystem.recentRenames.successor(
+        ofRemoved: entry, in: directory, isForMount: self.retention.isForMount, &edit)
+    {
+      var history = try await FileHistory(of: saved, in: directory, &edit)
+      let successor = Successor(name: saved.name, attributes: try await edit.attributes(of: saved.fileID))
+      history.add(try await self.displace(entry, in: directory, by: successor, &edit))
+      return try await history.store(in: saved, &edit)
+    }
+    _ = try await self.displace(entry, in: directory, by: nil, &edit)
+  }
+
+  /// The versions for a file that takes a free name: those of the file that an editor has just renamed aside.
+  func versions(
+    forNew file: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
+  ) async throws(FilesystemError) -> [FileHistory.Item] {
+    guard file.type == .file,
+      let backup = try await self.filesystem.recentRenames.backup(of: file.name, in: directory, &edit),
+      self.state.withLock({ $0.mayMoveVersions })
+    else { return [] }
+    let (former, next) = (try await edit.attributes(of: backup.fileID), try await edit.attributes(of: file.fileID))
+    guard FileHistory.continues(from: former.rules, to: next.rules, by: edit.caller) else { return [] }
+    var history = try await FileHistory(of: backup, in: directory, &edit)
+    try await history.detach(from: backup, &edit)
+    try await history.pass(from: former, to: next, &edit)
+    try await self.move(&history, of: former, .init(backup.name, to: file.name, in: directory), &edit)
+    return history.versions
+  }
+
+  /// The file that has the place of a displaced one afterwards.
+  struct Successor: Sendable {
+    let name: PathComponent
+    let attributes: AttributesPart
+  }
+
+  /// Deletes an entry or moves it to the trash. A truncated file keeps its entry. The caller must have checked the
+  /// permissions.
+  ///
+  /// - Returns: the versions that the caller must store in the successor.
+  func displace(
+    _ entry: DirectoryEntry, in directory: InodeState, by successor: Successor?, _ edit: inout Edit
+  ) async throws(FilesystemError) -> [FileHistory.Item] {
+    self.state.withLock { $0.newItem = nil }
+    let former = try await edit.attributes(of: entry.fileID)
+    var history = try await FileHistory(of: entry, in: directory, &edit)
+    guard let successor, entry.type == .file, successor.attributes.type == .file,
+      self.retention.cause == .restoration
+        || FileHistory.continues(from: former.rules, to: successor.attributes.rules, by: edit.caller)
+    else {
+      try await self.endHistory(history, of: entry, in: directory, &edit)
+      return []
+    }
+    var retention = self.retention
+    // An editor removes the file that it has renamed aside.
+    if retention.cause == .removal { retention.cause = .rename }
+    let plan = try await self.plan(
+      for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
+    if let plan, retention.cause != .restoration {
+      try await history.thinBurst(at: plan.name.removalTimeMilliseconds, &edit)
+    }
+    try await history.pass(from: former, to: successor.attributes, &edit)
+    if successor.name != entry.name {
+      try await self.move(&history, of: former, .init(entry.name, to: successor.name, in: directory), &edit)
+    }
+    if let plan {
+      let kept = try await self.keep(entry, plan, history, in: directory, &edit)
+      if plan.copy == nil { try await history.detach(from: kept, &edit) }
+      history.add([FileHistory.Item(entry: kept, name: plan.name)])
+    } else {
+      try await self.delete(entry, history, in: directory, &edit)
+    }
+    return history.versions
+  }
+
+  /// Displaces a file that has no successor. Its versions go to the trash with it, or are deleted, or stay behind.
+  private func endHistory(
+    _ history: FileHistory, of entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    let former = try await edit.attributes(of: entry.fileID)
+    let removed = TrashName(entry.name)
+    var plan: Plan?
+    if removed == nil {
+      plan = try await self.plan(
+        for: entry, as: .removed, of: entry.name, history, in: directory, self.retention, &edit)
+    }
+    if entry.type == .directory {
+      // The directory's record was read, and a new credential below gives it a new version.
+      if plan != nil, self.retention.policy == .withContents {
+        if try await self.filesystem.containsCredential(entry) { throw .notEmptyForTrash("CREDENTIALS") }
+      } else if let seconds = try await edit.requireEmptyButForTrash(entry), plan == nil {
+        // The items in the directory's own trash must not be lost.
+        plan = Plan(name: self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: []))
+      }
+    }
+    if let plan {
+      let kept = try await self.keep(entry, plan, history, in: directory, &edit)
+      try await history.pass(from: former, to: former, &edit)
+      return try await history.store(in: kept, &edit)
+    }
+    // An item of an earlier release may be a version itself, and then the older ones belong to another file.
+    if self.request.deletesVersions, !history.versions.isEmpty, removed == nil || removed?.kind == .removed {
+      try await history.pass(from: former, to: former, &edit)
+      self.state.withLock { $0.hasDeletedVersions = true }
+      return try await edit.deleteEntries([entry] + history.versions.map(\.entry), from: directory)
+    }
+    try await history.stayBehind(former, &edit)
+    try await self.delete(entry, history, in: directory, &edit)
+  }
+
+  /// The way in which a file goes to the trash.
+  private struct Plan {
+    let name: TrashName
+    /// Nil if the inode itself goes there.
+    var copy: TrashCopy?
+  }
+
+  /// Nil if the file is not kept.
+  ///
+  /// - Throws: `keyOutdated` if ``run(_:)`` must copy the file first.
+  private func plan(
+    for entry: DirectoryEntry, as kind: TrashName.Kind, of original: PathComponent, _ history: FileHistory,
+    in directory: InodeState, _ retention: Retention, _ edit: inout Edit
+  ) async throws(FilesystemError) -> Plan? {
+    let draft = try await edit.draft(entry.fileID)
+    let file = self.filesystem.trash.describe(draft, newestVersion: history.versions.last?.name)
+    let (fate, state) = (retention.fate(of: file), self.state.withLock { $0 })
+    guard fate != .delete, state.mayKeepFile, let seconds = try self.keptSeconds.get() else { return nil }
+    let name = self.newName(kind, of: original, for: seconds, after: history.versions)
+    guard name.encodedName != nil else {
+      // Programs that replace a file, or work in a mounted folder, cannot ask for a permanent removal.
+      let mayDelete = retention.cause == .removal ? retention.isForMount : retention.cause != .restoration
+      if mayDelete { return nil }
+      throw .limitReached("name in the trash")
+    }
+    // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
+    if [.removal, .restoration].contains(self.retention.cause) { try await self.filesystem.trashKeeper.register() }
+    self.state.withLock { $0.hasKeptFile = true }
+    if fate == .keep { return Plan(name: name) }
+    // The inode of an open file is better than no version, or than a copy that lacks the last writes.
+    let needsCopy = file.hasOtherNames || retention.cause == .truncation
+    if let copy = state.copy, copy.original == entry.fileID,
+      needsCopy || copy.contentVersion == draft.currentContent?.plainVersion
+    {
+      return Plan(name: name, copy: copy)
+    }
+    if state.copyFailure == nil, state.remainingCopyCount > 0 {
+      self.state.withLock { $0.fileToCopy = (entry, directory) }
+    } else if !needsCopy {
+      return Plan(name: name)
+    }
+    throw state.copyFailure ?? .keyOutdated(entry.fileID)
+  }
+
+  private func newName(
+    _ kind: TrashName.Kind, of original: PathComponent, for seconds: UInt32, after versions: [FileHistory.Item]
+  ) -> TrashName {
+    let now = self.filesystem.trashKeeper.timestamp
+    let previous = versions.map(\.name.removalTimeMilliseconds).last { $0 - Self.clockDifferenceMax < now }
+    return TrashName(
+      original, removed: max(now, (previous ?? 0) + 1), keptSeconds: seconds, mark: .random(in: kind.numbers))
+  }
+
+  /// Returns the new entry in the trash.
+  private func keep(
+    _ entry: DirectoryEntry, _ plan: Plan, _ history: FileHistory, in directory: InodeState, _ edit: inout Edit
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    self.state.withLock { $0.newItem = plan.name }
+    guard let copy = plan.copy else { return try await edit.renameIntoTrash(entry, in: directory, as: plan.name) }
+    let kept = try await copy.insert(as: plan.name, copying: entry, &edit)
+    try await self.delete(entry, history, in: directory, &edit)
+    return kept
+  }
+
+  private func delete(
+    _ entry: DirectoryEntry, _ history: FileHistory, in directory: InodeState, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    if self.retention.cause == .truncation { return }
+    if try await edit.draft(entry.fileID).currentLinks?.count ?? 0 > 1 { try await history.detach(from: entry, &edit) }
+    try await edit.deleteEntries([entry], from: directory)
+  }
+}
+
+extension FilesystemError {
+  /// Whether a change may succeed if it keeps less: the disk or the directory is full, a limit on space is reached, or
+  /// the file is damaged.
+  fileprivate var mayBeCausedByKeeping: Bool {
+    switch self {
+    case .diskFull, .sector(.noSpace), .sector(.diskFull), .sector(.quotaExceeded), .limitReached, .dataLoss,
+      .sector(.dataLoss):
+      true
+    default: false
+    }
+  }
+}

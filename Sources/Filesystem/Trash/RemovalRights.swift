@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// Checks whether a caller may remove entries that the trash will delete on the caller's behalf.
+struct RemovalRights: Sendable {
+  let filesystem: Filesystem
+
+  /// A directory goes to the trash with its contents only if the caller may remove all of them. If more directories
+  /// than this must be checked for that, the removal is refused.
+  private static let directoriesPerTrashedTreeMax: Int = 4_096
+
+  /// Requires that the caller may remove the file at a place, and all of its contents if it is a directory.
+  func requireContentsRemovable(at place: ResolvedPath, for caller: CallerIdentity) async throws(FilesystemError) {
+    guard let parent = place.parentWithinHome, let found = place.found, found.state.type == .directory else { return }
+    // Check permission before revealing anything about the directory's contents.
+    guard let record = try await self.filesystem.newestVersion(parent)?.record else {
+      throw .keyOutdated(parent.fileID)
+    }
+    let (rules, isReached) = (record.attributes.part.rules, place.mayPassAllParents)
+    guard (isReached ? rules : rules.belowClosedDirectory).permits([.write, .execute], caller: caller),
+      let entry = found.entry, try await self.mayRemove(entry, in: record, caller)
+    else { throw .permissionDenied }
+    var directories = [found.state]
+    var count = 0
+    while let state = directories.popLast() {
+      var (scan, isMissing) = (DirectoryScan(state), true)
+      var isCounted = false
+      while let page = try await self.filesystem.nextPage(of: &scan) {
+        isMissing = false
+        // Items in the directory's own trash expire by themselves.
+        let entries = page.entries.filter { !$0.name.isInTrash }
+        if entries.isEmpty { continue }
+        let record = page.known.record
+        if record.attributes.part.servedByGeneration != nil { throw .notEmptyForTrash("DELEGATED") }
+        if !isCounted { count += 1 }
+        isCounted = true
+        guard count <= Self.directoriesPerTrashedTreeMax else { throw .notEmptyForTrash("SIZE") }
+        guard try await self.mayRemove(entries, in: record, caller, isReached: isReached) else {
+          throw .notEmptyForTrash("PERMISSION")
+        }
+        for child in entries where child.type == .directory {
+          let below = try await self.filesystem.state(of: child)
+          guard below.key != nil else { throw .notEmptyForTrash("PERMISSION") }
+          directories.append(below)
+        }
+      }
+      // The directory was removed meanwhile.
+      if isMissing { throw .keyOutdated(state.fileID) }
+    }
+  }
+
+  /// Whether a caller may list a directory and remove all of its entries.
+  private func mayRemove(
+    _ entries: [DirectoryEntry], in directory: InodeRecord, _ caller: CallerIdentity, isReached: Bool
+  ) async throws(FilesystemError) -> Bool {
+    let rules = directory.attributes.part.rules
+    guard (isReached ? rules : rules.belowClosedDirectory).permits([.read, .write, .execute], caller: caller) else {
+      return false
+    }
+    for entry in entries where try await !self.mayRemove(entry, in: directory, caller) { return false }
+    return true
+  }
+
+  /// Whether a caller with write permission for a directory may remove this entry. Matters for sticky directories.
+  func mayRemove(
+    _ entry: DirectoryEntry, in directory: InodeRecord, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Bool {
+    let rules = directory.attributes.part.rules
+    guard rules.mode.isSticky, rules.owner != caller.path else { return true }
+    return try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.rules.owner == caller.path
+  }
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+
+/// Decides what happens to a file that loses its name or its content, where a trash rule applies.
+struct Retention: Sendable {
+  /// The operation that takes the name or the content.
+  enum Cause: Sendable {
+    case removal, rename, upload, truncation
+    /// An item from the trash takes the name. The user must be able to undo that.
+    case restoration
+  }
+
+  enum Fate: Sendable {
+    case delete
+    /// The inode goes to the trash.
+    case keep
+    /// A copy goes to the trash, because programs can still change the inode.
+    case copy
+  }
+
+  /// The properties of a file that the decision depends on.
+  struct File: Sendable {
+    var type: FileType
+    var size: UInt64
+    /// Seconds since the file was created.
+    var age: Int64
+    var hasOtherNames: Bool = false
+    var mayBeOpen: Bool = false
+    /// Seconds since the newest version was kept; nil without versions.
+    var newestVersionAge: Int64?
+  }
+
+  /// The largest file that is copied. A larger one would delay the operation for too long.
+  static let copyByteCountMax: UInt64 = 16 << 20
+  /// A lock file is empty or contains a process id. Programs that wait for the lock expect it to lose its last name.
+  private static let lockFileByteCountMax: UInt64 = 12
+  /// A short file of this age in seconds is a lock file only while it is open.
+  private static let closedLockFileAgeMax: Int64 = 3_600
+
+  var cause: Cause
+  let policy: TrashPolicy
+  /// Younger files are temporary, in seconds. 0 unless a program that does not know about the trash sent the request.
+  let minimumAge: Int64
+  /// Whether the caller needs the trash to prevent a loss, even in a directory without a rule.
+  let reliesOnTrash: Bool
+
+  init(_ cause: Cause, _ policy: TrashPolicy, _ request: OperationContext) {
+    self.cause = cause
+    self.policy = cause == .restoration ? .filesAndEmptyDirectories : policy
+    self.minimumAge = Int64(request.minimumAgeForTrash)
+    self.reliesOnTrash = request.defaultSecondsInTrash > 0
+  }
+
+  /// Whether the request comes from a mounted folder, where programs cannot choose to skip the trash.
+  var isForMount: Bool { self.minimumAge > 0 || self.reliesOnTrash }
+
+  /// Whether to delete a file that cannot be kept, instead of refusing the operation. At a limit, users must still be
+  /// able to save files.
+  var mayDeleteInstead: Bool {
+    switch self.cause {
+    case .restoration: false
+    case .truncation: true
+    case .removal: self.minimumAge > 0
+    case .rename, .upload: !self.reliesOnTrash && self.policy != .withContents
+    }
+  }
+
+  func fate(of file: File) -> Fate {
+    // A credential is valid only at its path, and removing it must lock its principal out.
+    guard self.policy != .nothing, file.type != .credential, self.isWorthKeeping(file) else { return .delete }
+    let canCopy = file.type == .file && file.size <= Self.copyByteCountMax
+    switch self.cause {
+    case .removal: return .keep
+    case .truncation: return canCopy ? .copy : .delete
+    case .rename, .upload, .restoration: return canCopy && (file.hasOtherNames || file.mayBeOpen) ? .copy : .keep
+    }
+  }
+
+  private func isWorthKeeping(_ file: File) -> Bool {
+    let isTemporary = self.minimumAge > 0 && file.age < self.minimumAge
+    let isShort = self.isForMount && file.type == .file && file.size <= Self.lockFileByteCountMax
+    let isLock = isShort && (file.mayBeOpen || file.age < Self.closedLockFileAgeMax)
+    switch self.cause {
+    case .restoration: return true
+    case .removal:
+      // The program expects that the number of names falls, and the content stays available.
+      if isLock || self.minimumAge > 0 && file.hasOtherNames { return false }
+      return !isTemporary || file.newestVersionAge != nil
+    case .truncation:
+      // Truncating a file does not change when it was created.
+      return file.size > 0 && !isTemporary && !isShort && file.newestVersionAge ?? .max >= max(self.minimumAge, 1)
+    case .upload: return file.size > 0
+    case .rename:
+      return self.policy == .withContents || file.type != .directory && file.size > 0 && !isTemporary && !isLock
+    }
+  }
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// The trash of a filesystem service: its rules, and the items in it.
+///
+/// An item stays in its directory, under a ``TrashName``. So removing and restoring are renames within the directory,
+/// and the trash moves together with its directory.
+struct Trash: Sendable {
+  let filesystem: Filesystem
+
+  // MARK: Rules
+
+  /// How long files removed at a place are kept, in seconds, by the rule of the nearest directory. The search goes from
+  /// the removed directory up to the home. 0 if that rule keeps nothing; nil if no directory has a rule.
+  func retentionSeconds(at place: ResolvedPath) async throws(FilesystemError) -> UInt32? {
+    var directories = place.way
+    if let found = place.found?.state, found.type == .directory { directories.append(found) }
+    for directory in directories.reversed() {
+      // The directory was removed meanwhile. Resolve the path again.
+      guard let record = try await self.filesystem.newestVersionOrStaleHome(directory)?.known.record else {
+        throw .keyOutdated(directory.fileID)
+      }
+      if let seconds = try Self.trashRule(of: directory, record)?.keptSeconds { return seconds }
+    }
+    return nil
+  }
+
+  /// The trash rule of a directory; nil if it has none.
+  ///
+  /// - Throws: when the rule cannot be read, so that files are not deleted by mistake.
+  private static func trashRule(of directory: InodeState, _ record: InodeRecord) throws(FilesystemError) -> TrashRule? {
+    let sealed = record.attributes.part.extendedAttributes
+    if sealed.isEmpty { return nil }
+    guard let key = directory.key else { throw .noKey(directory.fileID) }
+    let cipher = SectorCipher(key: key, contentID: record.content.part.stableContentID)
+    do { return try ExtendedAttributes(opening: sealed, with: cipher).trash } catch {
+      throw .dataLoss(record.fileID, .record)
+    }
+  }
+
+  /// Prepares an operation that takes the name or the content of the file at a place.
+  ///
+  /// - Parameter restored: the item that takes the name. Its time applies if no rule keeps files.
+  func displacement(
+    at place: ResolvedPath, _ retention: Retention, restoring restored: TrashName? = nil, _ request: OperationContext
+  ) async -> Displacement {
+    var keptSeconds: Result<UInt32?, FilesystemError> = .success(nil)
+    // A gateway cannot keep files. It passes on the requests that must not delete one.
+    let isMember = self.filesystem.member != nil
+    let needsMember = restored != nil || retention.cause == .removal && !retention.mayDeleteInstead
+    if retention.policy != .nothing, isMember || needsMember {
+      do throws(FilesystemError) {
+        let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
+        keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
+        // This may fail on a follower. Then the trash was registered when the directory got its rule.
+        if seconds > 0, isMember { try? await self.filesystem.trashKeeper.register() }
+      } catch {
+        keptSeconds = .failure(error)
+      }
+    }
+    return Displacement(self.filesystem, retention, keptSeconds: keptSeconds, request)
+  }
+
+  /// The properties of a file that ``Retention`` needs.
+  func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?) -> Retention.File {
+    let created = Int128(draft.currentAttributes?.created ?? 0)
+    return Retention.File(
+      type: draft.currentAttributes?.type ?? .file, size: draft.currentContent?.size ?? 0,
+      age: Int64(clamping: (Int128(self.filesystem.now()) - created) / 1_000_000_000),
+      hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
+      mayBeOpen: draft.old != nil && self.filesystem.member?.mayBeOpen(draft.fileID) ?? true,
+      newestVersionAge: newestVersion.map {
+        (self.filesystem.trashKeeper.timestamp - $0.removalTimeMilliseconds) / 1_000
+      })
+  }
+
+  /// Requires that a new path is outside the trash. A file in the trash would be invisible, and deleted after some
+  /// time.
+  static func requireOutside(_ path: TreePath) throws(FilesystemError) {
+    if path.components.contains(where: \.isInTrash) { throw .invalid(field: "path") }
+  }
+
+  // MARK: Items
+
+  /// The item in the trash for an inode that was removed from a directory; nil when the inode was deleted.
+  func item(_ file: FileID, from directory: InodeState) async throws(FilesystemError) -> TrashItem? {
+    let entries = try await self.filesystem.newestEntries(in: directory) { $0.fileID == file } ?? []
+    let names = entries.compactMap { TrashName($0.name) }
+    return names.max { $0.removalTimeMilliseconds < $1.removalTimeMilliseconds }.map { TrashItem($0, under: nil) }
+  }
+
+  /// The directories on the way to a file that are in the trash, each with its parent.
+  func directories(onWayTo place: ResolvedPath) -> [(parent: InodeState, directory: InodeState)] {
+    let names = place.path.components.dropFirst(self.filesystem.home.path.components.count)
+    return zip(names, zip(place.way, place.way.dropFirst())).filter { $0.0.isInTrash }.map { ($0.1.0, $0.1.1) }
+  }
+
+  /// Describes the entries of a directory's trash that a caller may see, by their names.
+  ///
+  /// - Parameter withChanges: whether to read the records, to find items that were changed.
+  func items(
+    _ entries: [DirectoryEntry], in directory: InodeState, _ record: InodeRecord, at place: ResolvedPath,
+    withChanges: Bool, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> [PathComponent: TrashItem] {
+    guard place.mayPassAllParents, self.filesystem.permits([.write, .execute], record, caller) else {
+      throw .permissionDenied
+    }
+    let keptSeconds = try await self.retentionSeconds(at: place)
+    if entries.isEmpty { return [:] }
+    return try await self.reading(directory, as: caller) { edit throws(FilesystemError) in
+      var standings = TrashStandings(in: directory)
+      var items: [PathComponent: TrashItem] = [:]
+      for entry in entries {
+        // Items that are being deleted cannot be restored.
+        guard let name = TrashName(entry.name), !name.isCondemned,
+          try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, caller)
+            || InjectedServiceFault.listTrashOfOthers.isEnabled
+        else { continue }
+        var item = TrashItem(name, under: keptSeconds)
+        if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }
+        if withChanges, entry.type == .file, let stored = try? await edit.originalRecord(entry.fileID) {
+          item.noteChanges(of: stored)
+        }
+        items[entry.name] = item
+      }
+      return items
+    }
+  }
+
+  /// Requires the access that an item needs in addition to its own rules. Does nothing outside the trash.
+  func requireAccess(at place: ResolvedPath, for caller: CallerIdentity) async throws(FilesystemError) {
+    guard let item = place.found?.entry, item.type == .file, let name = TrashName(item.name), name.kind != .removed,
+      let parent = place.parentWithinHome
+    else { return }
+    try await self.reading(parent, as: caller) { edit throws(FilesystemError) in
+      // The item may have followed its file since the path was resolved.
+      guard try await edit.entry(item.name, in: parent) != nil else { throw .keyOutdated(item.fileID) }
+      _ = try await TrashStanding.requireAccess(to: item, at: place, in: parent, &edit)
+    }
+  }
+
+  /// Reads a directory and its files through an edit that is not committed. Begins again after a conflict.
+  func reading<Value>(
+    _ directory: InodeState, as caller: CallerIdentity, _ body: (inout Edit) async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    try await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Value? in
+      var edit = Edit(self.filesystem, caller: caller)
+      try await edit.openDirectory(directory)
+      return .some(try await body(&edit))
+    }
+  }
+}
