@@ -7,6 +7,22 @@ internal import SwiftProtobuf
 /// A removed file or directory that the trash keeps for a while. It stays in its directory under another name. Under
 /// that name it can be read, restored by a rename, and removed permanently.
 public struct TrashItem: Hashable, Sendable {
+  /// The reason why an item is in the trash. Programs must expect kinds that they do not know.
+  public struct Kind: RawRepresentable, Hashable, Sendable {
+    public let rawValue: Int
+
+    public init(rawValue: Int) {
+      self.rawValue = rawValue
+    }
+
+    /// An earlier release has stored or listed the item. It may be a removed file or a version.
+    public static let unknown: Kind = Kind(rawValue: 0)
+    /// The file or directory was removed, or an unrelated one has taken its name.
+    public static let removed: Kind = Kind(rawValue: 1)
+    /// The item is the former content of a file.
+    public static let version: Kind = Kind(rawValue: 2)
+  }
+
   /// The current name in its directory.
   public var name: String
   /// The name before the removal.
@@ -14,6 +30,12 @@ public struct TrashItem: Hashable, Sendable {
   public var removed: Timestamp
   /// When the item will be deleted, unless the trash rule changes.
   public var keptUntil: Timestamp
+  public var kind: Kind = .unknown
+  /// For a version: the current name of its file in the same directory, which may be a name in the trash. Nil if the
+  /// version stayed behind when its file was moved or deleted.
+  public var versionOf: String?
+  /// Whether the file was written after it went to the trash. Only listings with descriptions report this.
+  public var isChanged: Bool = false
 
   public init(name: String, originalName: String, removed: Timestamp, keptUntil: Timestamp) {
     self.name = name
@@ -28,6 +50,12 @@ public struct TrashItem: Hashable, Sendable {
     self.init(
       name: message.name, originalName: message.originalName, removed: Timestamp(nanoseconds: message.removedNs),
       keptUntil: Timestamp(nanoseconds: message.keptUntilNs))
+    self.kind = Kind(rawValue: message.kind.rawValue)
+    self.isChanged = message.isChanged
+    if !message.versionOf.isEmpty {
+      try DirectoryEntry.check(message.versionOf)
+      self.versionOf = message.versionOf
+    }
   }
 }
 
@@ -60,14 +88,31 @@ extension FileOperations {
     _ path: String, _ kind: RemovalKind = .file, withContents: Bool = false
   ) async throws -> TrashItem? {
     let path = try self.treePath(path)
-    let response = try await self.perform(
-      FileRequest(
-        call: Blocktree_V1_RemoveRequest.with {
-          $0.path = path
-          $0.kind = kind.message
-          $0.toTrash = true
-          $0.withContents = withContents
-        }))
+    return try await self.item(
+      keptBy: .with {
+        $0.path = path
+        $0.kind = kind.message
+        $0.toTrash = true
+        $0.withContents = withContents
+      })
+  }
+
+  /// Removes a file as ``remove(_:_:)`` does, and deletes its former versions. Processes of earlier releases keep them.
+  ///
+  /// - Returns: nil, unless a directory went to the trash because its own trash still has items.
+  @discardableResult
+  public func removeWithVersions(_ path: String, _ kind: RemovalKind = .file) async throws -> TrashItem? {
+    let path = try self.treePath(path)
+    return try await self.item(
+      keptBy: .with {
+        $0.path = path
+        $0.kind = kind.message
+        $0.withVersions = true
+      })
+  }
+
+  private func item(keptBy request: Blocktree_V1_RemoveRequest) async throws -> TrashItem? {
+    let response = try await self.perform(FileRequest(call: request))
     guard case .remove(let removed) = response.result else { throw BlocktreeError.malformedAnswer("remove") }
     return removed.hasTrash ? try TrashItem(removed.trash) : nil
   }

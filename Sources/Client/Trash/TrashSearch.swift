@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import Synchronization
+package import Trust
+
+/// Finds items in the trash. They remain in their directories, so the search visits these directories, including
+/// removed ones.
+package struct TrashSearch: Sendable {
+  package struct Findings: Sendable {
+    /// The most recently removed file comes last.
+    package var files: [TrashedFile] = []
+    /// The directories whose trash could not be listed, by their original paths.
+    package var unsearched: [TreePath: BlocktreeError] = [:]
+    /// The sticky directories in which the caller sees only the caller's own items.
+    package var partlySearched: Set<TreePath> = []
+
+    /// The first directory whose trash the caller may not see.
+    package var hiddenDirectory: TreePath? {
+      self.unsearched.filter { $0.value.reason == .permissionDenied }.keys.min()
+    }
+
+    fileprivate mutating func add(_ files: [TrashedFile], from listing: Listing) {
+      self.files += files
+      if let error = listing.error { self.unsearched[listing.originalPath] = error }
+      if listing.isPartial { self.partlySearched.insert(listing.originalPath) }
+    }
+  }
+
+  /// The trash of one directory. Only ``TrashSearch/walk(_:originally:)`` looks at the entries outside the trash.
+  struct Listing: Sendable {
+    let originalPath: TreePath
+    /// The oldest item comes first.
+    var trash: [TrashedFile] = []
+    var error: BlocktreeError?
+    var isPartial: Bool = false
+    var hasEntries: Bool = false
+    var subdirectories: [String] = []
+    /// The original paths of items whose names belong to other entries now.
+    var takenPaths: Set<TreePath> = []
+  }
+
+  private struct Directory: Sendable {
+    let originalPath: TreePath
+    let currentPath: TreePath
+    /// The nearest removed directory at or above this one.
+    var removal: TrashedFile?
+  }
+
+  private static let parallelCount: Int = 64
+
+  private let operations: any FileOperations
+  private let caller: String?
+
+  /// - Parameter caller: the caller's path, for ``Findings/partlySearched``. This costs a request for each directory.
+  package init(_ operations: any FileOperations, caller: String? = nil) {
+    self.operations = operations
+    self.caller = caller
+  }
+
+  /// The items that were removed from a path, and if it is a directory, all items below it.
+  package func all(atOrBelow text: String) async throws -> Findings {
+    let path = try self.operations.parsedPath(text)
+    let isDirectory = try await self.operations.statIfPresent(path, followsLink: true)?.type == .directory
+    let exact = try await self.all(at: text)
+    guard isDirectory else { return exact }
+    // Report a directory that cannot be listed at all as an error.
+    _ = try await self.operations.listPage(text, count: 1)
+    var findings = Findings(files: exact.files.filter { $0.removedWith == nil })
+    for listing in try await self.walk(path, originally: path).values { findings.add(listing.trash, from: listing) }
+    findings.files.sort(by: TrashedFile.isOlder)
+    return findings
+  }
+
+  /// The removed files and versions that had a path, and the files there that went to the trash with a directory.
+  package func all(at text: String) async throws -> Findings {
+    let path = try self.operations.parsedPath(text)
+    var findings = Findings()
+    guard let name = path.last?.description, let parent = path.parent else { return findings }
+    for directory in try await self.presentAndRemovedDirectories(at: parent) {
+      let listing = try await self.listing(of: directory)
+      findings.add(listing.trash.filter { $0.originalPath == path }, from: listing)
+      let place = try directory.currentPath.child(name)
+      guard let removal = directory.removal, let info = try await self.operations.statIfVisible(place) else { continue }
+      findings.files.append(
+        TrashedFile(
+          originalPath: path, currentPath: place,
+          entry: DirectoryEntry(name: name, id: info.id, type: info.type, info: info), item: removal.item,
+          removedWith: removal.originalPath))
+    }
+    findings.files.sort(by: TrashedFile.isOlder)
+    return findings
+  }
+
+  /// The item with a current path, which ends with a name in the trash.
+  package func item(at text: String) async throws -> TrashedFile {
+    let path = try self.operations.parsedPath(text)
+    guard
+      let file = try await self.items(in: (path.parent ?? .root).description).first(where: { $0.currentPath == path })
+    else { throw TrashError.gone(path) }
+    return file
+  }
+
+  /// The items in the trash of one directory, the oldest first.
+  package func items(in text: String) async throws -> [TrashedFile] {
+    let path = try self.operations.parsedPath(text)
+    let listing = try await self.listing(of: Directory(originalPath: path, currentPath: path))
+    if let error = listing.error { throw error }
+    return listing.trash
+  }
+
+  /// The former versions of a file. Follows a symbolic link, as a write does.
+  package func versions(of text: String) async throws -> FileVersions {
+    let path = try await self.operations.followingLink(at: self.operations.parsedPath(text))
+    let (present, parent) = (try await self.operations.statIfPresent(path), path.parent ?? .root)
+    do {
+      return FileVersions(of: path, present: present, among: try await self.items(in: parent.description))
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      throw TrashError.hidden(path, directory: parent)
+    }
+  }
+
+  /// Lists a directory and all present and removed directories below it. The keys are their current paths.
+  func walk(_ top: TreePath, originally originalPath: TreePath) async throws -> [TreePath: Listing] {
+    let listings = Mutex<[TreePath: Listing]>([:])
+    var level = [Directory(originalPath: originalPath, currentPath: top)]
+    while !level.isEmpty {
+      let below = Mutex<[Directory]>([])
+      try await Parallel.forEach(level, limit: Self.parallelCount) { directory in
+        let listing = try await self.listingWithEntries(of: directory)
+        let present = try listing.subdirectories.map {
+          try Directory(originalPath: directory.originalPath.child($0), currentPath: directory.currentPath.child($0))
+        }
+        listings.withLock { $0[directory.currentPath] = listing }
+        below.withLock { $0 += present + Self.directories(among: listing.trash) }
+      }
+      level = below.withLock { $0 }
+    }
+    return listings.withLock { $0 }
+  }
+
+  /// The directories that are or were at a path. Each of them, or one of its parents, may have been removed.
+  private func presentAndRemovedDirectories(at path: TreePath) async throws -> [Directory] {
+    guard let name = path.last?.description, let parent = path.parent else {
+      return [Directory(originalPath: path, currentPath: path)]
+    }
+    var directories: [Directory] = []
+    for above in try await self.presentAndRemovedDirectories(at: parent) {
+      let place = try above.currentPath.child(name)
+      // A link in a removed directory can lead to files that are not in the trash.
+      if try await self.operations.statIfVisible(place, followsLink: above.removal == nil)?.type == .directory {
+        directories.append(Directory(originalPath: path, currentPath: place, removal: above.removal))
+      }
+      directories += Self.directories(among: try await self.listing(of: above).trash.filter { $0.originalPath == path })
+    }
+    return directories
+  }
+
+  private static func directories(among files: [TrashedFile]) -> [Directory] {
+    files.filter { $0.entry.type == .directory }.map {
+      Directory(originalPath: $0.originalPath, currentPath: $0.currentPath, removal: $0)
+    }
+  }
+
+  private func listing(of directory: Directory) async throws -> Listing {
+    var listing = Listing(originalPath: directory.originalPath)
+    do {
+      for entry in try await self.operations.trash(of: directory.currentPath.description, includesInfo: true) {
+        guard let item = entry.trash else { continue }
+        listing.trash.append(
+          try TrashedFile(
+            originalPath: directory.originalPath.child(item.originalName),
+            currentPath: directory.currentPath.child(item.name), entry: entry, item: item))
+      }
+      listing.trash.sort(by: TrashedFile.isOlder)
+      if let caller {
+        let info = try await self.operations.stat(directory.currentPath.description)
+        listing.isPartial = info.mode.rawValue & 0o1000 != 0 && !info.owner.utf8.elementsEqual(caller.utf8)
+      }
+    } catch let error as BlocktreeError where error.affectsOneFile {
+      if error.reason != .notFound { listing.error = error }
+    }
+    return listing
+  }
+
+  private func listingWithEntries(of directory: Directory) async throws -> Listing {
+    var listing = try await self.listing(of: directory)
+    let names = Set(listing.trash.map(\.item.originalName))
+    do {
+      try await self.operations.forEachEntry(in: directory.currentPath) { entry in
+        listing.hasEntries = true
+        if entry.type == .directory { listing.subdirectories.append(entry.name) }
+        if names.contains(entry.name) { listing.takenPaths.insert(try directory.originalPath.child(entry.name)) }
+      }
+    } catch let error as BlocktreeError where error.affectsOneFile {
+      if error.reason != .notFound { listing.error = error }
+    }
+    return listing
+  }
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+package import Trust
+
+/// A file or directory in the trash, with its paths.
+package struct TrashedFile: Sendable {
+  /// The path before the removal.
+  package let originalPath: TreePath
+  /// The path at which the file can be read.
+  package let currentPath: TreePath
+  package let entry: DirectoryEntry
+  /// The file's own item, or that of the directory in ``removedWith``.
+  package let item: TrashItem
+  /// For a file that was not removed itself: the original path of the directory that took it to the trash.
+  package var removedWith: TreePath?
+
+  /// Distinguishes the file from others that were removed from the same path.
+  package var id: String {
+    (try? PathComponent(self.item.name)).flatMap { TrashName($0) }.map { "\($0.uniqueNumber)" } ?? self.item.name
+  }
+
+  package var isVersion: Bool { self.item.kind == .version }
+
+  /// For a version: the current path of its file. Nil if the version stayed behind.
+  package var pathOfFile: TreePath? {
+    self.item.versionOf.flatMap { try? self.currentPath.parent?.child($0) }
+  }
+
+  static func isOlder(_ left: TrashedFile, _ right: TrashedFile) -> Bool {
+    if left.item.removed != right.item.removed { return left.item.removed < right.item.removed }
+    // Within one millisecond, the items in a directory's trash are older than the files that went with the directory.
+    return (left.removedWith == nil ? 0 : 1, left.id) < (right.removedWith == nil ? 0 : 1, right.id)
+  }
+}
+
+extension TreePath {
+  /// Appends a name without checking the path's length. Names in the trash are longer than the original ones, and only
+  /// the requests for a path that became too long must fail.
+  func child(_ name: String) throws -> TreePath {
+    TreePath(found: self.components + [try PathComponent(name)])
+  }
+}
