@@ -417,7 +417,7 @@ struct TrashTests {
       // A change that was checked before the deletion begins cannot be committed after that.
       let place = try await filesystem.resolvedPath(
         of: path("/\(name)/two"), for: InProcessDomain.owner, follow: false)
-      let (parent, directory) = try #require(filesystem.trashedDirectories(onWayTo: place).first)
+      let (parent, directory) = try #require(filesystem.trash.directories(onWayTo: place).first)
       var late = Edit(filesystem, caller: InProcessDomain.owner)
       try await late.requireNotCondemned(directory, in: parent)
       try await late.advanceVersion(try #require(place.found).state.fileID)
