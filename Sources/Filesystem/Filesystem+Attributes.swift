@@ -20,7 +20,12 @@ extension Filesystem {
       else { return nil }
       try self.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.permits(.write, of: known.record, at: place, for: request.caller)
-      return try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+      var info = try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+      guard info != nil, change.trash != nil else { return info }
+      await InheritedTrashRules(filesystem: self).update(atOrBelow: place.path)
+      // Clients compare the answer with their request.
+      if info?.trash?.isInherited == true { info?.trash = nil }
+      return info
     }
   }
 

@@ -65,7 +65,9 @@ extension Filesystem {
         return .failure(error)
       }
     }
-    return try outcome.get()
+    let joinData = try outcome.get()
+    if verified.services.contains(.sector) { await InheritedTrashRules(filesystem: self).update(directory) }
+    return joinData
   }
 
   /// Stores a verified credential file; nil when the directory was removed meanwhile.

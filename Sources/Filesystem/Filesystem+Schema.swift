@@ -124,6 +124,7 @@ extension AttributeChange {
     self.clearsSetID = request.clearsSetID
     if request.hasTrash {
       do { self.trash = try TrashRule(request.trash) } catch { throw .invalid(field: "trash") }
+      self.trash?.isInherited = false
     }
     if request.setAccess {
       do { self.access = try request.access.map { try AccessEntry($0) } } catch { throw .invalid(field: "access") }
@@ -157,6 +158,7 @@ extension TaskProgress {
       $0.bytesTotal = figures.bytesTotal
       $0.step = figures.step
       $0.problem = figures.problem
+      $0.notes = figures.notes
     }
   }
 }

@@ -7,6 +7,8 @@ internal import SwiftProtobuf
 package struct TrashRule: Hashable, Sendable {
   /// How many seconds the trash keeps a file; 0 to remove it at once, nil to use the parent directory's rule.
   package var keptSeconds: UInt32?
+  /// Whether this is a copy of the rule above, for the processes of a delegated directory.
+  package var isInherited: Bool = false
 
   /// - Throws: `malformed` if the retention exceeds ``TrashName/keptSecondsMax``.
   package init(keptSeconds: UInt32?) throws(RecordError) {
@@ -16,9 +18,13 @@ package struct TrashRule: Hashable, Sendable {
 
   package init(_ message: Blocktree_V1_TrashRule) throws(RecordError) {
     try self.init(keptSeconds: message.hasKeptSeconds ? message.keptSeconds : nil)
+    self.isInherited = message.isInherited
   }
 
   package var message: Blocktree_V1_TrashRule {
-    .with { if let keptSeconds { $0.keptSeconds = keptSeconds } }
+    .with {
+      if let keptSeconds { $0.keptSeconds = keptSeconds }
+      $0.isInherited = self.isInherited
+    }
   }
 }

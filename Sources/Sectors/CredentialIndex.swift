@@ -129,7 +129,7 @@ package final class CredentialIndex: Sendable {
 
   /// The directories that contain a process with the service `sector`: the home, and directories that are delegated or
   /// about to be.
-  var sectorHostDirectories: Set<TreePath> { self.state.withLock { Set($0.sectorHostCounts.keys) } }
+  package var sectorHostDirectories: Set<TreePath> { self.state.withLock { Set($0.sectorHostCounts.keys) } }
 
   /// Call this when everything in the store was noted. Changes must come in the order of the log from now on.
   func finishLoading() {

@@ -2,6 +2,7 @@
 
 package import BlocktreeSchema
 package import SectorStore
+internal import Trust
 
 extension Blocktree_V1_SpaceLimit {
   package init(_ quota: Quota) {
@@ -11,5 +12,25 @@ extension Blocktree_V1_SpaceLimit {
     self.limitBytes = quota.limit
     self.usedBytes = quota.used
     self.counting = !quota.isCounted
+    if case .directory(let inode) = quota.scope { self.directoryInode = inode }
   }
+}
+
+extension QuotaSetting {
+  package init(_ message: Blocktree_V1_SpaceLimit) throws(SectorError) {
+    func path(_ text: String) throws(SectorError) -> TreePath {
+      do { return try TreePath(parsing: text) } catch { throw .invalid(field: "limits") }
+    }
+    switch message.scope {
+    case .directory(let text)?:
+      let scope: QuotaScope = message.directoryInode == 0 ? .store : .directory(message.directoryInode)
+      self.init(scope, path: try path(text), limit: message.limitBytes)
+    case .owner(let text)?:
+      let owner: TreePath = try path(text)
+      self.init(.owner(owner.bytes), path: owner, limit: message.limitBytes)
+    case nil: throw .invalid(field: "limits")
+    }
+  }
+
+  var message: Blocktree_V1_SpaceLimit { .init(Quota(self.scope, path: self.path.bytes, limit: self.limit)) }
 }

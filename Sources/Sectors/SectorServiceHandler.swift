@@ -242,8 +242,9 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func status(
     request: Blocktree_V1_SectorServiceStatusRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SectorServiceStatusResponse {
-    _ = try self.caller(context)
+    let caller = try self.caller(context)
     let cluster = self.cluster
+    let limits: [QuotaSetting]? = request.withLimits ? try await cluster.quotaSettings(for: caller) : nil
     let status = cluster.status()
     return .with {
       $0.generation = cluster.generation.rawValue
@@ -258,6 +259,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.role = cluster.replica.leader == cluster.replica.member ? "leader" : "follower"
       $0.freeze = cluster.freeze.message
       $0.formatLevel = cluster.formatLevel.rawValue
+      $0.limits = limits?.map(\.message) ?? []
+      $0.listsLimits = limits != nil
     }
   }
 

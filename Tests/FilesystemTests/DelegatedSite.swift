@@ -285,6 +285,10 @@ struct GatedVolume: Volume {
     return try await self.base.holdsCredentials(atOrBelow: directory)
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.base.usage() }
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+    try self.gate.reach()
+    return try await self.base.quotaSettings(for: self.caller)
+  }
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel {
     try self.gate.reach()
     return try await self.base.appliedFormatLevel()

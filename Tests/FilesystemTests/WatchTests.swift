@@ -308,6 +308,32 @@ struct WatchTests {
     }
   }
 
+  @Test("After a drain, a watch continues at the parent cluster", arguments: [true, false])
+  func drain(isServedBySite: Bool) async throws {
+    try await DelegatedSite.with(services: isServedBySite ? [.sector, .filesystem] : [.sector]) { scene in
+      let (root, inbox) = (scene.rootFilesystem, path("/site/inbox"))
+      let first = isServedBySite ? scene.siteFilesystem : root
+      try await first.makeDirectory("/site/inbox")
+      func expectContinuation(_ watch: RunningWatch) async throws {
+        try await eventually("The watch reports a loss.") { watch.events.contains("lost /site/inbox") }
+        try await root.put("/site/inbox/new", [1])
+        try await eventually("The watch reports the file.") { watch.events.contains("created /site/inbox/new") }
+      }
+      try await RunningWatch.with(first, .init(inbox)) { watch in
+        try await scene.drain()
+        guard isServedBySite else { return try await expectContinuation(watch) }
+        try await eventually("The watch ends.") { watch.result != nil }
+        #expect(watch.events.isEmpty)
+        // The first error can be that the generation is frozen. Clients then retry.
+        #expect(throws: FilesystemError.self) { try watch.result?.get() }
+        await #expect(throws: first.parentRedirection(upTo: nil)) {
+          try await first.watch(.init(inbox, wait: .zero), for: InProcessDomain.owner) { _ in }
+        }
+        try await RunningWatch.with(root, .init(inbox, after: watch.position), expectContinuation)
+      }
+    }
+  }
+
   @Test("A watch with a time limit ends with the first changes, or when the time is over")
   func wait() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in

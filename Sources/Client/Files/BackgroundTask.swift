@@ -59,6 +59,8 @@ public struct BackgroundTask: Hashable, Sendable {
   public var step: String
   /// The reason for waiting, or the work that could not be done, as a text for people; nil if there is none.
   public var problem: String?
+  /// For a drain: the limits on space that end or change with it, one sentence for each.
+  public var notes: [String] = []
 
   public init(
     id: String, kind: Kind, path: String, file: FileID, started: Timestamp, state: State, inodesDone: UInt64 = 0,
@@ -103,5 +105,6 @@ extension BackgroundTask {
       started: Timestamp(nanoseconds: message.startedNs), state: state, inodesDone: message.inodesDone,
       inodesTotal: message.inodesTotal, bytesDone: message.bytesDone, bytesTotal: message.bytesTotal,
       step: message.step, problem: message.problem.isEmpty ? nil : message.problem)
+    self.notes = message.notes
   }
 }

@@ -18,6 +18,9 @@ public struct SpaceLimit: Hashable, Sendable {
   public var usedByteCount: UInt64
   /// Whether existing files are still being counted. The limit does not apply yet, and ``usedByteCount`` is too low.
   public var isCounting: Bool
+  /// The inode number of the limited directory, which a rename does not change. Nil for an owner, for the directory
+  /// that the cluster serves, and from earlier releases.
+  package var directoryInode: UInt64?
 
   public init(_ scope: Scope, byteCountMax: UInt64, usedByteCount: UInt64, isCounting: Bool = false) {
     self.scope = scope
@@ -39,6 +42,18 @@ public struct SpaceLimit: Hashable, Sendable {
     }
     self.init(
       scope, byteCountMax: message.limitBytes, usedByteCount: message.usedBytes, isCounting: message.counting)
+    self.directoryInode = message.directoryInode == 0 ? nil : message.directoryInode
+  }
+
+  /// Compares the public properties.
+  public static func == (left: SpaceLimit, right: SpaceLimit) -> Bool {
+    left.scope == right.scope && left.byteCountMax == right.byteCountMax && left.usedByteCount == right.usedByteCount
+      && left.isCounting == right.isCounting
+  }
+
+  public func hash(into hasher: inout Hasher) {
+    hasher.combine(self.scope)
+    hasher.combine(self.byteCountMax)
   }
 }
 

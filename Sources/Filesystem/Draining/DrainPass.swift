@@ -14,7 +14,7 @@ internal import Trust
 struct DrainPass: Sendable {
   /// The files that a pass copies.
   enum Kind: Sendable {
-    /// Everything except credential files, whose copies would be valid immediately.
+    /// Everything except credential files, whose copies would be valid immediately. They get placeholders.
     case exceptCredentials
     /// Credential files only. The sources must be frozen.
     case credentials
@@ -43,7 +43,7 @@ struct DrainPass: Sendable {
 
   private var kind = Kind.exceptCredentials
   /// The copy of each source.
-  private var copiesBySource: [FileID: FileID] = [:]
+  private(set) var copiesBySource: [FileID: FileID] = [:]
   /// The source of each copy.
   private var sourcesByCopy: [FileID: FileID] = [:]
   /// The staging directory and the copies of directories, with their keys. The index is the file id of the copy.
@@ -54,6 +54,8 @@ struct DrainPass: Sendable {
   /// only have been moved.
   private var staleEntries: [(directory: InodeState, entry: DirectoryEntry)] = []
 
+  /// The owners of the files that this pass has found.
+  private(set) var owners: Set<TreePath> = []
   /// Number of changes that this pass has made to the copies.
   private(set) var changeCount = 0
   /// Size of the sectors and records that this pass has copied.
@@ -104,6 +106,7 @@ struct DrainPass: Sendable {
   /// - Throws: `drainRefused`; `contended` when another process has changed the copies.
   mutating func run(_ kind: Kind) async throws(FilesystemError) {
     self.kind = kind
+    self.owners = []
     (self.changeCount, self.byteCount, self.isIncomplete, self.ancestorCopies, self.staleEntries) = (
       0, 0, false, [], []
     )
@@ -143,7 +146,7 @@ struct DrainPass: Sendable {
     for start in stride(from: 0, to: entries.count, by: Self.inodesPerReadMax) {
       try await self.throttle(bytes: 0)
       let batch = entries[start..<min(start + Self.inodesPerReadMax, entries.count)]
-      let items = try await self.read(batch, of: source)
+      let items = try await self.read(batch, of: source, for: target)
       let below = try await self.copyInodes(items, in: target)
       for (item, copy) in below {
         guard !self.ancestorCopies.contains(copy.fileID) else {
@@ -165,7 +168,7 @@ struct DrainPass: Sendable {
   ///
   /// - Throws: `dataLoss` if an inode does not exist, but still has a name. No later pass could copy it.
   private mutating func read(
-    _ entries: ArraySlice<DirectoryEntry>, of directory: InodeState
+    _ entries: ArraySlice<DirectoryEntry>, of directory: InodeState, for target: InodeState
   ) async throws(FilesystemError) -> [Item] {
     let filesystem = self.filesystem
     let wanted =
@@ -202,11 +205,15 @@ struct DrainPass: Sendable {
         if let marks, services.contains(.sector) || services.contains(.filesystem) {
           throw .drainRefused(.containsProcesses([marks.domainPath.path]))
         }
-        if self.kind == .exceptCredentials { continue }
         // Do not restore principals that this cluster has removed.
         if let marks, let former = filesystem.member?.credentials.former(marks.domainPath.path),
           marks.serial <= former.serial
         {
+          if let placeholder = try await filesystem.newestEntry(entry.name, in: target)?.entry,
+            placeholder.type != .credential
+          {
+            self.staleEntries.append((target, placeholder))
+          }
           continue
         }
       } else {
@@ -216,6 +223,7 @@ struct DrainPass: Sendable {
           continue
         }
       }
+      self.owners.insert(record.attributes.part.rules.owner)
       items.append(Item(entry: entry, record: record, state: state))
     }
     return items
@@ -238,6 +246,13 @@ struct DrainPass: Sendable {
         try await self.commitAndCount(&edit, byteCount)
         (edit, byteCount) = (try await self.begin(target), 0)
       }
+      let placeholder: CredentialPlaceholder? =
+        item.entry.type == .credential ? .init(name: item.entry.name, credential: item.record, directory: target) : nil
+      if self.kind != .exceptCredentials {
+        try await placeholder?.removeIfPresent(in: &edit)
+      } else if try await placeholder?.find(in: &edit) != nil {
+        continue
+      }
       var copy = try await self.existingCopy(of: item, in: &edit, of: target)
       var present = try await edit.entry(item.entry.name, in: target)
       if let other = present, other.fileID != copy {
@@ -247,6 +262,10 @@ struct DrainPass: Sendable {
         // The copy may have been inside the removed entry.
         copy = try await self.existingCopy(of: item, in: &edit, of: target)
         present = nil
+      }
+      if let placeholder, self.kind == .exceptCredentials {
+        if present == nil { try await placeholder.create(in: &edit) }
+        continue
       }
       if present == nil, let moved = copy, item.entry.type == .directory {
         try await self.commitAndCount(&edit, byteCount)
@@ -306,10 +325,8 @@ struct DrainPass: Sendable {
   }
 
   private mutating func commitAndCount(_ edit: inout Edit, _ byteCount: Int) async throws(FilesystemError) {
-    try self.filesystem.drains.notifyWillCommit()
     let count = edit.drafts.count
-    // Only another process that took over this drain can have caused a conflict.
-    guard try await self.filesystem.commit(&edit) != nil else { throw .contended }
+    try await self.staging.commit(&edit)
     self.changeCount += count
     self.byteCount += byteCount
     if byteCount > 0 { try await self.throttle(bytes: byteCount) }
@@ -393,7 +410,7 @@ struct DrainPass: Sendable {
     edit.put(draft)
     let entry = item.entry(of: file)
     // Register the trash first, so that the leader will delete expired items.
-    if entry.name.isInTrash { try await self.filesystem.registerTrash() }
+    if entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
     try await edit.insertUnchecked(entry, in: target)
     self.note(file, of: item)
     let size = item.record.content.part.size
@@ -466,6 +483,7 @@ struct DrainPass: Sendable {
         self.changeCount += 1
       }
     } else {
+      if entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
       try await edit.addInodeLink(copy, in: target.fileID)
       try await edit.insertUnchecked(entry, in: target)
     }
@@ -488,8 +506,7 @@ struct DrainPass: Sendable {
       }
       edit.put(draft)
       let byteCount = copy.change.blocks.runs.reduce(0) { $0 + $1.ciphertext.count }
-      try self.filesystem.drains.notifyWillCommit()
-      guard let record = try await self.filesystem.commit(&edit)?[file] else { throw .contended }
+      guard let record = try await self.staging.commit(&edit)[file] else { throw .contended }
       stored = record
       copy.recordCommit(record.version)
       self.changeCount += 1
@@ -548,6 +565,7 @@ struct DrainPass: Sendable {
       self.sourcesByCopy[copy] = nil
       return false
     }
+    if item.entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
     var edit = try await self.begin(target)
     try await edit.openDirectory(from)
     for entry in try await edit.entries(of: copy, in: from) { try await edit.removeEntry(entry.name, in: from) }

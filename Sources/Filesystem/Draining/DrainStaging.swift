@@ -7,6 +7,9 @@ internal import Trust
 /// The directory that holds the copies of a delegated directory's contents until they replace the originals. It is in
 /// the home of the cluster that takes the directory back, so that this cluster stores the copies. After a crash,
 /// another process finds it by its name.
+///
+/// Its record can have the drained directory as its parent, although its name stays in the home: see
+/// ``countAsDrainedDirectory(_:)``.
 struct DrainStaging: Sendable {
   let filesystem: Filesystem
   /// The directory that is being taken back.
@@ -116,6 +119,7 @@ struct DrainStaging: Sendable {
       let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: filesystem.sectors.sectorSize) {
         edit throws(FilesystemError) in
         edit.caller = caller
+        edit.roomRequest = RoomRequest(writer: nil, reach: .nothing)
         guard try await edit.entry(entry.name, in: home) == nil else { throw .alreadyExists }
         var content = ContentPart(
           fileID: file, version: 1, sectorSize: filesystem.sectors.sectorSize, contentID: contentID,
@@ -135,6 +139,39 @@ struct DrainStaging: Sendable {
     }
   }
 
+  /// Makes the copies count towards the limits of the drained directory and of the directories above it.
+  ///
+  /// Limits follow the parents in records. So from now on, the copies hold the space that they need, and switching over
+  /// changes no count: no limit can refuse it, whenever that limit was set.
+  ///
+  /// - Throws: `quotaExceeded`, `quotaMoveTooLarge`.
+  func countAsDrainedDirectory(_ staging: InodeState) async throws(FilesystemError) {
+    let home: FileID = self.filesystem.home.fileID
+    var edit = Edit(self.filesystem, caller: self.caller)
+    guard try await edit.originalRecord(staging.fileID)?.links.part.parents == [home] else { return }
+    try await edit.changeParent(staging.fileID, from: home, to: self.drainedDirectory)
+    try await self.commit(&edit)
+  }
+
+  /// The directory that has the first name of an inode. This is its first parent, except for a staging directory.
+  static func directory(naming record: InodeRecord, in filesystem: Filesystem) -> FileID? {
+    guard let parent = record.links.part.parents.first else { return nil }
+    let isStaging: Bool = DrainStaging(filesystem: filesystem, drainedDirectory: parent).isStagingDirectory(record)
+    return isStaging ? filesystem.home.fileID : parent
+  }
+
+  /// Commits a change of the copies. Deletes nothing from the trash to make room, because the drain may still fail or
+  /// be cancelled.
+  ///
+  /// - Throws: `contended` after a conflict. Only another process that took over this drain can cause one.
+  @discardableResult
+  func commit(_ edit: inout Edit) async throws(FilesystemError) -> [FileID: InodeRecord] {
+    try self.filesystem.drains.notifyWillCommit()
+    edit.roomRequest = RoomRequest(writer: nil, reach: .nothing)
+    guard let records = try await self.filesystem.commit(&edit) else { throw .contended }
+    return records
+  }
+
   /// Removes the staging directory and its contents.
   func remove() async throws(FilesystemError) {
     try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Void? in
@@ -147,7 +184,8 @@ struct DrainStaging: Sendable {
         guard let entry = try await edit.entry(name, in: home), entry.fileID == staging.fileID else { return nil }
         try await edit.requireEmpty(entry)
         try await edit.removeEntry(name, in: home)
-        try await edit.removeInodeLink(entry.fileID, from: home.fileID)
+        let parent: FileID? = try await edit.originalRecord(entry.fileID)?.links.part.parents.first
+        try await edit.removeInodeLink(entry.fileID, from: parent ?? home.fileID)
         return nil
       }
       try self.filesystem.drains.notifyWillCommit()

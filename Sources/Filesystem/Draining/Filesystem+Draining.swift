@@ -8,9 +8,10 @@ package import Trust
 // cluster while they are in use.
 //
 //   1. Copy the contents to a staging directory, without sealing them again. Each pass copies fewer changes.
-//   2. *Freeze* the directory's cluster: it accepts no more commits. One more pass copies the last changes.
+//   2. *Freeze* the directory's cluster: it accepts no more commits. One more pass copies the last changes. The
+//      copies must fit within all limits on space. Later steps need no further space.
 //   3. *Retire* the directory's cluster permanently: its filesystem services no longer answer reads. Clients retry
-//      for a moment. Then copy the credential files, whose copies are valid immediately.
+//      for a moment. Then copy the credential files, whose copies are valid immediately, and take over the limits.
 //   4. Change the directory's entries to the copies, and remove the mark that another generation serves the directory.
 //      After the first of these commits the copies are live, and nothing is copied any more.
 //
@@ -31,6 +32,8 @@ extension Filesystem {
   /// How long to search for delegated subdirectories before a drain begins. The drain then begins even if the search is
   /// not complete.
   private static let nestedClusterSearchDuration = Duration.seconds(2)
+  /// How long to add up the sizes of files before a drain begins. The task adds up all of them.
+  private static let spaceCheckDuration: Duration = .seconds(2)
   /// Number of names to change in one commit. Each can be in another sector, in the directory and in the staging
   /// directory, and half of the commit's size is left for tree nodes.
   static func switchOverNameCountMax(sectorSize: Int) -> Int {
@@ -63,6 +66,27 @@ extension Filesystem {
     return (place.path, state.fileID, generation)
   }
 
+  /// Refuses a drain if a short search shows that the contents do not fit within a limit on space.
+  ///
+  /// - Returns: one sentence for each limit that would end or change.
+  func checkDrainLimits(
+    _ path: TreePath, _ file: FileID, from generation: Generation, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> [String] {
+    // Copies of an earlier attempt would count twice.
+    if let directory = try await self.directoryIfFileMatches(path, file),
+      (try? await DrainStaging(filesystem: self, drainedDirectory: file).find()) == nil
+    {
+      let end: ContinuousClock.Instant = .now + Self.spaceCheckDuration
+      try await DrainSpaceCheck(
+        filesystem: self, member: self.requireMember(), directory: directory, generation: generation
+      )
+      .requireOriginalsFit { .now < end }
+    }
+    let volume: any Volume = try await self.volumes.volume(of: generation)
+    return try await DrainedLimits(of: volume, serving: file, for: caller.path.map { TaskQuotaOwner($0) }, in: self)
+      .notes
+  }
+
   /// Takes a directory back, in one run. If this throws, the process that leads then must call it again later.
   ///
   /// - Parameter generation: the generation that serves the directory; nil to accept any.
@@ -81,6 +105,14 @@ extension Filesystem {
         // cannot write until the drain is retried.
         if let volume = try? await self.volumeToDrain(path, file), (try? await volume.freezeState()) == .frozen {
           try? await volume.setFreeze(.open, by: self.identity)
+        }
+        switch error {
+        case .sector(.quotaExceeded), .sector(.quotaMoveTooLarge):
+          // Give the space of the copies back to the users. This does nothing once the cluster is retired.
+          if (try? await DrainStaging(filesystem: self, drainedDirectory: file).find()) != nil {
+            try? await self.performDrainCancellation(path, file)
+          }
+        default: break
         }
         return .failure(error)
       }
@@ -245,7 +277,10 @@ extension Filesystem {
     func translate(_ error: SectorError) -> FilesystemError { FilesystemError(error, sectorSize: volume.sectorSize) }
     var state: FreezeState
     do { state = try await volume.freezeState() } catch { throw translate(error) }
-    let target = try await staging.findOrMake()
+    let space = DrainSpaceCheck(
+      filesystem: self, member: try await self.requireMember(), directory: directory, generation: generation)
+    let target: InodeState =
+      state == .retired ? try await staging.findOrMake() : try await self.prepare(staging, space, progress)
     var pass = DrainPass(self, of: directory, generation: generation, to: target, progress)
     if state != .retired {
       for number in 1...Self.drainPassesBeforeFreezeMax {
@@ -256,6 +291,7 @@ extension Filesystem {
           break
         }
       }
+      try await space.finishCounting(progress)
       progress.set(step: "copying the last changes")
       do throws(SectorError) { try await volume.setFreeze(.frozen, by: self.identity) } catch {
         guard case .invalid = error else { throw translate(error) }
@@ -269,6 +305,10 @@ extension Filesystem {
         try await self.requireNotCutOff(path)
         try await self.runPassesUntilClean(&pass, .exceptCredentials)
         try await self.requireNotCutOff(path)
+        if !pass.owners.isEmpty {
+          try await staging.countAsDrainedDirectory(target)
+          try await space.requireCopiesFit(of: pass.owners)
+        }
         do { try await self.retire(volume) } catch { throw translate(error) }
       } catch {
         // Thaw the cluster, so that clients need not wait for the next run. This fails if it is already retired. Then
@@ -278,18 +318,56 @@ extension Filesystem {
       }
       progress.set(step: "copying credentials")
       try await self.runPassesUntilClean(&pass, .credentials)
+      try await self.takeOverLimits(of: volume, after: pass)
     } else if try await !staging.hasLiveCopies(target) {
       // An earlier attempt has retired the cluster.
       progress.set(step: "comparing copies")
       try await self.runPassesUntilClean(&pass, .all)
+      // An earlier release may have retired the cluster without this step.
+      if !pass.owners.isEmpty { try await staging.countAsDrainedDirectory(target) }
+      try await self.takeOverLimits(of: volume, after: pass)
     }
     progress.set(step: "switching over")
     try await self.switchToCopies(directory, generation, from: target)
     progress.set(step: "removing what is left")
     try await staging.remove()
+    try await space.finishCounting(progress)
     if pass.copiesMissingReadcaps.isEmpty { return "" }
     return
       "\(pass.copiesMissingReadcaps.count) files or directories lost some readcaps, as their holders' keys are unknown"
+  }
+
+  /// Returns the staging directory of an earlier attempt, or creates one if the contents fit within all limits.
+  private func prepare(
+    _ staging: DrainStaging, _ space: DrainSpaceCheck, _ progress: TaskProgress
+  ) async throws(FilesystemError) -> InodeState {
+    if let found = try await staging.find() { return found }
+    try await space.finishCounting(progress)
+    progress.set(step: "checking limits")
+    let start: ContinuousClock.Instant = .now
+    let isLimited: Bool
+    do throws(FilesystemError) {
+      isLimited = try await space.requireOriginalsFit { () async throws(FilesystemError) -> Bool in
+        try await progress.throttle(bytes: 0)
+        return true
+      }
+    } catch {
+      // Repeat a long search less often.
+      if .now - start > Self.spaceCheckDuration { progress.noteInterruption() }
+      throw error
+    }
+    let target: InodeState = try await staging.findOrMake()
+    // A large directory cannot move into a limit later. Without a limit, wait as long as possible: a leader of an
+    // earlier release cannot remove the staging directory after this step.
+    if isLimited { try await staging.countAsDrainedDirectory(target) }
+    return target
+  }
+
+  private func takeOverLimits(of volume: any Volume, after pass: DrainPass) async throws(FilesystemError) {
+    var limits = try await DrainedLimits(
+      of: volume, serving: pass.directory.fileID, for: pass.progress.record.quotaOwner, in: self)
+    try await limits.apply(to: pass.copiesBySource, of: pass.generation)
+    pass.progress.set(notes: limits.notes)
   }
 
   /// Retires a frozen generation once all locks there have expired.

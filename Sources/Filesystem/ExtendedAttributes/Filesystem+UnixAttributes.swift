@@ -22,7 +22,7 @@ extension Filesystem {
     // The description lacks these attributes then, and a caller that needs them must read the file again.
     let attributes = try? ExtendedAttributes(opening: part.extendedAttributes, with: cipher)
     info.unix = attributes?.unix
-    info.trash = attributes?.trash
+    info.trash = attributes?.trash?.applying(to: record, in: self.home)
     return info
   }
 
@@ -46,7 +46,16 @@ extension Filesystem {
       kept.set(unix)
       attributes.unix = kept
     }
-    if let trash = change.trash { attributes.trash = trash.keptSeconds == nil ? nil : trash }
+    if let trash = change.trash {
+      if trash.keptSeconds == nil, inode.fileID == self.home.fileID, !self.home.path.isRoot,
+        !record.attributes.part.isCutOff
+      {
+        // Keep using the former rule until the parent cluster has replaced it with the rule above.
+        attributes.trash?.isInherited = true
+      } else {
+        attributes.trash = trash.keptSeconds == nil ? nil : trash
+      }
+    }
     return try attributes.sealed(with: cipher)
   }
 }

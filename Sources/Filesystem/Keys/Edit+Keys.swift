@@ -162,7 +162,7 @@ extension Filesystem {
     var next = directoryID
     while next != self.home.fileID {
       guard way.count <= TreePath.byteCountMax / 2, let record = try await self.newestRecord(next),
-        let parent = record.links.part.parents.first
+        let parent = DrainStaging.directory(naming: record, in: self)
       else { return nil }
       way.append(next)
       next = parent

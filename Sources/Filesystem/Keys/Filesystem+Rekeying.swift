@@ -57,7 +57,8 @@ extension Filesystem {
     _ file: FileID
   ) async throws(FilesystemError) -> (state: InodeState, directory: InodeState?, entry: DirectoryEntry?)? {
     if file == self.home.fileID { return (self.homeDirectory, nil, nil) }
-    guard let record = try await self.newestRecord(file), let parent = record.links.part.parents.first else {
+    guard let record = try await self.newestRecord(file), let parent = DrainStaging.directory(naming: record, in: self)
+    else {
       return nil
     }
     guard let directory = try await self.directory(at: parent),

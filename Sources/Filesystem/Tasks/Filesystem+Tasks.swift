@@ -89,6 +89,7 @@ extension Filesystem {
   /// Runs the tasks of this process's cluster while this process leads it, until the caller is cancelled.
   package func runTasks() async {
     await withDiscardingTaskGroup { group in
+      group.addTask { await InheritedTrashRules(filesystem: self).run() }
       while !Task.isCancelled {
         let moment = self.member?.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)
@@ -186,8 +187,11 @@ extension Filesystem {
     if let present = self.drainTask(file), present.record.drainedGeneration ?? generation == generation {
       return present
     }
-    return try await self.beginTask(
+    let notes: [String] = try await self.checkDrainLimits(place, file, from: generation, for: caller)
+    let task = try await self.beginTask(
       .drain, place, file, for: caller.path.map { .principal($0) } ?? .cluster, from: generation)
+    task.set(notes: notes)
+    return task
   }
 
   /// Cancels a drain that `beginDrain` has begun.

@@ -17,6 +17,8 @@ package final class TaskProgress: Sendable {
     package var bytesTotal: UInt64 = 0
     package var step = ""
     package var problem = ""
+    /// The settings that end or change with a drain, for people.
+    package var notes: [String] = []
   }
 
   private struct Inner {
@@ -59,6 +61,8 @@ package final class TaskProgress: Sendable {
   package var figures: Figures { self.inner.withLock { $0.figures } }
 
   func set(step: String) { self.inner.withLock { $0.figures.step = step } }
+
+  func set(notes: [String]) { self.inner.withLock { $0.figures.notes = notes } }
 
   /// Adds to the total work.
   func addTotal(inodes: Int, bytes: UInt64) {
@@ -115,7 +119,7 @@ package final class TaskProgress: Sendable {
   func start() -> Bool {
     self.inner.withLock { inner in
       guard inner.isDue else { return false }
-      inner.figures = Figures()
+      inner.figures = Figures(notes: inner.figures.notes)
       inner.figures.state = .running
       return true
     }
@@ -181,6 +185,7 @@ package final class TaskProgress: Sendable {
     self.inner.withLock { inner in
       inner.figures.state = state
       inner.figures.step = ""
+      if state == .cancelled { inner.figures.notes = [] }
       inner.figures.problem = problem
     }
   }

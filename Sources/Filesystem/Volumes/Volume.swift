@@ -70,6 +70,9 @@ package protocol Volume: Sendable {
   func usage() async throws(SectorError) -> VolumeUsage
   /// The format level of the cluster, as far as the answering member has applied its log. It never falls.
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel
+  /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
+  /// may have limits, but runs a release that does not list them.
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
   /// Whether the generation accepts commits, as far as the answering member has applied its log.
   func freezeState() async throws(SectorError) -> FreezeState
   /// Sets whether the generation accepts commits. Only filesystem services of the parent cluster may do that. The new

@@ -220,6 +220,9 @@ struct WriteForwardingVolume: Volume {
     }
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.own.usage() }
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+    try await self.own.quotaSettings(for: process)
+  }
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel { try await self.own.appliedFormatLevel() }
   func freezeState() async throws(SectorError) -> FreezeState { try await self.own.freezeState() }
 }

@@ -292,6 +292,10 @@ struct DirectoryWatch: Sendable {
         results.events.append(try await self.event(.changed, change))
         continue
       }
+      if let replaced, Self.isReplacedByDrain(replaced, change) {
+        results.events.append(try await self.event(.namesChanged, change))
+        continue
+      }
       if let replaced { results.events.append(Self.removal(replaced)) }
       results.events.append(try await self.event(.created, change))
     }
@@ -301,6 +305,13 @@ struct DirectoryWatch: Sendable {
     }
     try await self.load(newDirectories, reportsNames: true, into: &results.events)
     return reported
+  }
+
+  /// Whether a name has changed from an inode of a delegated cluster to one of the parent cluster, as in a drain.
+  private static func isReplacedByDrain(_ old: WatchedNames.NameChange, _ new: WatchedNames.NameChange) -> Bool {
+    let parent: Generation = new.location.directory.generation
+    return old.inode.type == new.inode.type && old.inode.fileID.generation != parent
+      && new.inode.fileID.generation == parent
   }
 
   private static func removal(_ change: WatchedNames.NameChange) -> WatchEvent {

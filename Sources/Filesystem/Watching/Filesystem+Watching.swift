@@ -61,6 +61,7 @@ extension Filesystem {
         var pause = Duration.zero
         while !Task.isCancelled {
           try confirm()
+          try await watch.redirectIfRetired()
           if let next {
             for part in next.splitAtEventLimit(previousPosition: watch.reportedPosition) { try await report(part) }
             watch.reportedPosition = next.position
@@ -133,6 +134,8 @@ private struct Watch {
   /// Nil if the path leads to a directory.
   private var file: FileWatch?
   private var watchedFile = FileID.rootDirectory
+  /// The content id of the watched directory. Its copy has the same one after a drain.
+  private var watchedContentID: [UInt8] = []
   /// The last log entry whose changes were processed.
   private(set) var logIndex: UInt64 = 0
   /// Whether the watch ends because the path no longer leads to the watched directory.
@@ -250,6 +253,7 @@ private struct Watch {
         in: self.filesystem)
       let events = try await watch.load()
       self.watchedFile = directory.record.fileID
+      self.watchedContentID = directory.record.content.part.stableContentID
       (self.directory, self.file) = (watch, nil)
       return events
     }
@@ -266,6 +270,13 @@ private struct Watch {
   }
 
   // MARK: Continuing
+
+  /// Sends the caller to the parent cluster after a drain, because this cluster's log shows no more changes.
+  func redirectIfRetired() async throws(FilesystemError) {
+    guard self.member.isRetired else { return }
+    try await self.filesystem.requireNoPendingSwitchOver()
+    throw self.filesystem.parentRedirection(upTo: nil)
+  }
 
   /// The changes since the last report; nil if there is nothing to report.
   mutating func next() async throws -> WatchReport? {
@@ -353,7 +364,7 @@ private struct Watch {
         }
       }
     } catch {
-      events.append(try self.removal(after: error))
+      events += try await self.removalOrRestart(after: error)
     }
     return events
   }
@@ -384,19 +395,36 @@ private struct Watch {
         return []
       }
     } catch {
-      return [try self.removal(after: error)]
+      return try await self.removalOrRestart(after: error)
     }
   }
 
-  /// The event for a path that no longer leads to the watched directory.
+  /// The events for a path that no longer leads to the watched directory. If a drain has replaced the directory with
+  /// its copy, the watch continues there.
   ///
   /// - Throws: any other error.
-  private mutating func removal(after error: FilesystemError) throws(FilesystemError) -> WatchEvent {
+  private mutating func removalOrRestart(after error: FilesystemError) async throws(FilesystemError) -> [WatchEvent] {
     switch error {
     case .notFound, .notDirectory: break
     default: throw error
     }
+    if try await self.leadsToCopy() { return try await self.load() + [self.lossEvent] }
     self.hasEnded = true
-    return WatchEvent(.removed, self.request.path, self.watchedFile, .directory)
+    return [WatchEvent(.removed, self.request.path, self.watchedFile, .directory)]
+  }
+
+  private func leadsToCopy() async throws(FilesystemError) -> Bool {
+    guard self.directory != nil, self.watchedFile.generation != .root else { return false }
+    do throws(FilesystemError) {
+      let record: InodeRecord = try await self.withConfirmedReads { () async throws(FilesystemError) -> InodeRecord in
+        try await self.filesystem.listableDirectory(FileReference(self.request.path), for: self.caller).known.record
+      }
+      return record.fileID != self.watchedFile && record.content.part.stableContentID == self.watchedContentID
+    } catch {
+      switch error {
+      case .notFound, .notDirectory, .permissionDenied: return false
+      default: throw error
+      }
+    }
   }
 }

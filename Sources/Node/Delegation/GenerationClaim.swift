@@ -85,6 +85,11 @@ struct GenerationClaim: Sendable {
     let bootstrap = InitialHomeData(
       home: self.parent.home.clusterHome, members: members.values.sorted { $0.path < $1.path })
     let (files, identity) = (self.files, self.identity)
+    let limits: [QuotaSetting]? = try await self.parent.volume().quotaSettings(for: identity.credential)
+    if limits == nil {
+      self.logger.warning(
+        "limits on space were not taken over, because the parent cluster runs an earlier release; set them again")
+    }
     // This makes the store completely, or not at all.
     try await OwnerOnlyFiles.createDirectoryAtomically(path) { temporary in
       let configuration = StoreConfiguration(generation: generation.rawValue, sectorSize: sectorSize)
@@ -97,11 +102,12 @@ struct GenerationClaim: Sendable {
       let store: SectorStore
       do throws(StoreError) { store = try opened.get() } catch { throw NodeError.store(path, error) }
       do {
-        _ = try await SectorCluster(
+        let cluster = try await SectorCluster(
           store: store, generation: generation, sectorSize: sectorSize,
           member: SectorCluster.SigningMember(credential: identity.credential, key: identity.keys.signing),
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
+        try await cluster.inheritQuotas(limits ?? [])
       } catch {
         store.stopWithoutCheckpoint()
         throw error

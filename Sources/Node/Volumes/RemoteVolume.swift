@@ -77,6 +77,19 @@ final class RemoteVolume: Volume {
     return level
   }
 
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+    let status = try await self.cluster.call(.read) { call in
+      var request = Blocktree_V1_SectorServiceStatusRequest()
+      request.withLimits = true
+      return try await call.sectors.status(request, options: call.options)
+    }
+    guard status.generation == self.generation.rawValue, status.limits.count <= Quota.countMax else {
+      throw .malformedAnswer("limits")
+    }
+    guard status.listsLimits else { return FormatLevel(supportedByOther: status.formatLevel) < .quotas ? [] : nil }
+    return try status.limits.map { limit throws(SectorError) in try QuotaSetting(limit) }
+  }
+
   // MARK: Records
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {

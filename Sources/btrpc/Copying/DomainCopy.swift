@@ -8,7 +8,7 @@ internal import Trust
 ///
 /// A copy is never more accessible than the original, not even while it is being made. It keeps mode, group, access
 /// list and extended attributes. A moved file keeps its owner if the caller may give files away. All other copies
-/// belong to the caller.
+/// belong to the caller. Directories keep their trash rule, and moved ones also the settings of ``MovedSettings``.
 struct CrossClusterMove: Sendable {
   let client: Client
   /// Whether existing files may be replaced.
@@ -31,13 +31,42 @@ struct CrossClusterMove: Sendable {
   private struct CopiedOriginal {
     let path: RemotePath
     let info: FileInfo
+    let copyPath: RemotePath
+    let copyID: FileID
   }
 
   /// - Returns: the copy.
   func run(_ source: RemotePath, to destination: RemotePath) async throws -> FileInfo {
     let (info, copied) = try await self.copy(source, to: destination)
+    let settings: MovedSettings = try await self.moveSettings(of: copied)
+    settings.report(source)
     try await self.removeOriginals(copied)
+    await settings.removeFormerLimits()
     return info
+  }
+
+  private func moveSettings(of copied: [CopiedOriginal]) async throws -> MovedSettings {
+    var settings = MovedSettings(self.client)
+    for original in copied where original.info.type == .directory {
+      await settings.countTrash(in: original.path)
+      try await settings.keepLimit(
+        of: DirectoryLimits(client: self.client, path: original.path, id: original.info.id),
+        at: DirectoryLimits(client: self.client, path: original.copyPath, id: original.copyID))
+    }
+    guard let top = copied.last, let parent = top.path.parent else { return settings }
+    if top.info.type != .directory {
+      await settings.countTrash(in: parent, of: top.path.name)
+    } else if top.info.trash == nil {
+      try await settings.keepInheritedRule(
+        self.trashRule(above: top.path), at: top.copyPath, inheriting: self.trashRule(above: top.copyPath))
+    }
+    return settings
+  }
+
+  /// The trash rule that a path inherits, as far as the caller may see the directories above it.
+  private func trashRule(above path: RemotePath) async -> TrashRule? {
+    if let rule = await self.ancestors(of: path).compactMap(\.trash).last { return rule }
+    return try? await self.client.stat("/").trash
   }
 
   /// Copies without removing the original.
@@ -52,7 +81,7 @@ struct CrossClusterMove: Sendable {
   ) async throws -> (info: FileInfo, copied: [CopiedOriginal]) {
     if source.isSameOrAncestor(of: destination) { throw Self.moveIntoItselfError(source) }
     let original = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
-    if original.type == .directory, await self.ancestors(of: destination).contains(original.id) {
+    if original.type == .directory, await self.ancestors(of: destination).map(\.id).contains(original.id) {
       throw Self.moveIntoItselfError(source)
     }
     var copied: [CopiedOriginal] = []
@@ -97,17 +126,17 @@ struct CrossClusterMove: Sendable {
   /// The maximum number of symbolic links to follow, as in the processes.
   private static let symbolicLinksMax = 40
 
-  /// The ids of all directories on a path after its symbolic links were followed, across clusters. Leaves out
+  /// The directories on a path, from the top, after its symbolic links were followed, across clusters. Leaves out
   /// directories that the caller may not see.
-  private func ancestors(of path: RemotePath) async -> Set<FileID> {
+  private func ancestors(of path: RemotePath) async -> [FileInfo] {
     var names = path.names.dropLast()
-    var way: [(name: String, id: FileID?)] = []
+    var way: [(name: String, info: FileInfo?)] = []
     var linkCount = 0
     while let name = names.popFirst() {
       let place = "/" + (way.map(\.name) + [name]).joined(separator: "/")
       let info = try? await self.client.stat(place, followsLink: false)
       guard info?.type == .symbolicLink, let target = try? await self.client.readSymbolicLink(place) else {
-        way.append((name, info?.id))
+        way.append((name, info))
         continue
       }
       linkCount += 1
@@ -119,7 +148,7 @@ struct CrossClusterMove: Sendable {
       way = []
       names = (all + names)[...]
     }
-    return Set(way.compactMap(\.id))
+    return way.compactMap(\.info)
   }
 
   private static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {
@@ -156,12 +185,17 @@ struct CrossClusterMove: Sendable {
           source.appending(entry.name), to: destination.appending(entry.name), &copied, top: top ?? made.id)
       }
       copy = try await withErrorPath(destination.text) {
+        if let rule = info.trash {
+          var changes = AttributeChanges()
+          changes.trash = rule
+          try await self.client.setAttributes(destination.text, changes, followsLink: false)
+        }
         let copy = try await self.copyExtendedAttributes(of: source, to: made, at: destination)
         return try await self.setMissingAttributes(copy, at: destination, like: info)
       }
     default: throw CommandFailure("\(source): files of the type \(info.type) cannot be moved to another cluster")
     }
-    copied.append(CopiedOriginal(path: source, info: info))
+    copied.append(CopiedOriginal(path: source, info: info, copyPath: destination, copyID: copy.id))
     return copy
   }
 

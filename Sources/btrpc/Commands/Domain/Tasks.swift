@@ -47,6 +47,9 @@ package struct TasksCommand: ClientCommand {
       try CommandOutput.printLine("there are no background tasks")
     } else {
       for line in TaskText.table(tasks) { try CommandOutput.printLine(line) }
+      for task in tasks {
+        for note in task.notes { CommandOutput.printNote(note, about: task.path) }
+      }
     }
     if ended.contains(where: \.endedIncomplete) { throw ExitCode.failure }
   }
@@ -61,6 +64,9 @@ package struct ClusterDrain: ClientCommand {
       Moves the data of the directory's cluster to the cluster of the parent directory. Files can be read and written \
       meanwhile; only at the end, writes wait for a moment. The processes of the parent directory do this in the \
       background; see 'btrpc tasks'. Afterwards, remove each process with 'btrpc process remove'.
+
+      The data must fit within the limits on space of the parent cluster. The directory keeps its own limits; the \
+      command names those that end or change.
 
       With --wait, the command ends when the move has ended, with status 1 if it was cancelled or is incomplete.
 
@@ -87,7 +93,13 @@ package struct ClusterDrain: ClientCommand {
 
   package func run(_ client: Client) async throws {
     let path = self.path.text
-    let task = try await withErrorPath(path) { try await client.drain(path, cancelling: self.cancel) }
+    let task: BackgroundTask
+    do { task = try await client.drain(path, cancelling: self.cancel) } catch let error as BlocktreeError {
+      guard let scope = error.exceededSpaceLimit else { throw PathFailure(path: path, error: error) }
+      throw CommandFailure(
+        "\(path): nothing was changed: the data does not fit within the parent cluster's limit for \(scope.text); "
+          + "raise the limit with 'btrpc quota set', or remove files and empty the trash")
+    }
     if self.cancel {
       let ended =
         self.taskWaitFlags.wait
@@ -128,6 +140,7 @@ package struct TaskWaitFlags: ParsableArguments {
       if json { try JSONOutput.print(report(nil)) }
       return
     }
+    for note in task.notes { CommandOutput.printNote(note, about: task.path) }
     guard self.wait else {
       if json { return try JSONOutput.print(report(TaskJSON(task))) }
       let what = task.kind == .drain ? "moving the data of its cluster" : "encrypting existing data again"
@@ -148,11 +161,21 @@ package struct TaskWaitFlags: ParsableArguments {
     let progress = TaskProgressLine(isQuiet: self.quiet || isQuiet)
     defer { progress.finish() }
     var (last, lastHeard, missCount) = (task, ContinuousClock.now, 0)
+    var printed: Set<String> = Set(task.notes)
     while !last.isOver {
       progress.draw(last)
       try await Task.sleep(for: Self.pollInterval)
       do {
         if let present = try await client.task(last) {
+          var news: [String] = present.notes
+          // Without a progress line, the command would wait at a limit without saying why.
+          if present.kind == .drain, present.state == .waiting, !progress.isEnabled, let problem = present.problem {
+            news.append("the drain waits, and will be retried: \(problem)")
+          }
+          for note in news where printed.insert(note).inserted {
+            progress.finish()
+            CommandOutput.printNote(note, about: task.path)
+          }
           (last, lastHeard, missCount) = (present, .now, 0)
           continue
         }
@@ -195,6 +218,7 @@ package struct TaskJSON: Encodable {
   var bytesTotal: UInt64
   var step: String?
   var problem: String?
+  var notes: [String]?
 
   package init(_ task: BackgroundTask) {
     self.id = task.id
@@ -209,6 +233,7 @@ package struct TaskJSON: Encodable {
     self.bytesTotal = task.bytesTotal
     self.step = task.step.isEmpty ? nil : task.step
     self.problem = task.problem
+    self.notes = task.notes.isEmpty ? nil : task.notes
   }
 }
 

@@ -83,12 +83,10 @@ package struct QuotaSet: ClientCommand {
         let cluster = try await self.scope.cluster(client)
         try await cluster.setSpaceLimit(ofOwner: path, to: self.size.byteCount)
         try await self.waitForCounting(cluster)
-      } else if self.size.byteCount == nil {
-        try await self.removeDirectoryLimit(client)
+      } else if let byteCount = self.size.byteCount {
+        try await self.setDirectoryLimit(byteCount, client)
       } else {
-        let cluster = try await client.cluster(serving: path)
-        try await cluster.setSpaceLimit(below: path, to: self.size.byteCount)
-        try await self.waitForCounting(cluster)
+        try await self.removeDirectoryLimit(client)
       }
     } catch let error as BlocktreeError {
       throw Self.explained(error, path)
@@ -96,6 +94,21 @@ package struct QuotaSet: ClientCommand {
     if self.options.json {
       try JSONOutput.print(Limit(path: path, isOwner: self.owner, limitBytes: self.size.byteCount))
     }
+  }
+
+  private func setDirectoryLimit(_ byteCount: UInt64, _ client: Client) async throws {
+    let cluster: ClusterClient = try await client.cluster(serving: self.target.text)
+    let info: FileInfo = try await client.stat(self.target.text)
+    let stored = DirectoryLimits(client: client, path: self.target, id: info.id)
+    do {
+      try await cluster.setSpaceLimit(below: self.target.text, to: byteCount)
+    } catch let error as BlocktreeError where error.reason == .wrongGeneration {
+      return try await stored.set(byteCount)
+    }
+    try await self.waitForCounting(cluster)
+    guard info.servedByGeneration != nil else { return }
+    // The parent cluster keeps a limit from before the delegation, which applies to all files again after a drain.
+    if (try? await stored.ownLimit()) != nil { try await stored.set(byteCount) }
   }
 
   private func waitForCounting(_ cluster: ClusterClient) async throws {

@@ -204,9 +204,11 @@ package struct ProcessAdd: ClientCommand {
     let services = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames)
     let request = try await IssueOptions.read(self.requestFile)
     try self.issue.terms.requireOwnKeyUnchanged(at: self.path, client)
+    let notes = await DelegationNotes(adding: self.path, hosting: services, client)
     let package = try await self.issue.issue(
       .process(services: services), at: self.path, request: request, client)
     try await self.issue.writeOrPrint(package, kind: "process", json: self.options.json)
+    notes.print()
     await self.options.addProcessToProfile(package, hosting: services)
   }
 }

@@ -130,8 +130,10 @@ package struct ProcessInvite: ClientCommand {
 
   package func run(_ client: Client) async throws {
     let services = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames)
+    let notes = await DelegationNotes(adding: self.path, hosting: services, client)
     let package = try await self.invitation.invite(
       .process(services: services), at: self.path, typedAt: "btnode setup", client, json: self.options.json)
+    notes.print()
     await self.options.addProcessToProfile(package, hosting: services)
   }
 }

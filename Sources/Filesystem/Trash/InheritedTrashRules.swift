@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Transport
+internal import Trust
+
+/// Copies the trash rule from above to each delegated directory that has no rule of its own. The processes of such a
+/// directory have no keys for the directories above, so they cannot read the rule there.
+///
+/// The copy stays when the directory is taken back, and is ignored from then on.
+struct InheritedTrashRules: Sendable {
+  let filesystem: Filesystem
+
+  private static let updateInterval: Duration = .seconds(8)
+
+  /// Updates the copies while this process leads, until the task is cancelled. This repeats updates that have failed,
+  /// and passes on changes that other clusters have made.
+  func run() async {
+    while !Task.isCancelled {
+      try? await ProcessWideTimer.next(every: Self.updateInterval)
+      if !Task.isCancelled, self.filesystem.member?.isLeading ?? false {
+        await self.update(atOrBelow: self.filesystem.home.path)
+      }
+    }
+  }
+
+  /// Updates the copies in the delegated directories that this cluster stores. Leaves failures to ``run()``.
+  func update(atOrBelow path: TreePath) async {
+    let directories: Set<TreePath> = self.filesystem.member?.credentials.sectorHostDirectories ?? []
+    for directory in directories.sorted() where path.isSameOrAncestor(of: directory) { await self.update(directory) }
+  }
+
+  /// Updates the copy in one directory. Leaves failures to ``run()``.
+  func update(_ directory: TreePath) async {
+    guard self.filesystem.home.path.isAncestor(of: directory) else { return }
+    try? await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Void? in
+      try await self.attemptUpdate(directory) ? () : nil
+    }
+  }
+
+  /// - Returns: false after a conflict.
+  private func attemptUpdate(_ path: TreePath) async throws(FilesystemError) -> Bool {
+    let filesystem: Filesystem = self.filesystem
+    var directory: InodeState = filesystem.homeDirectory
+    var wanted: TrashRule?
+    // Follow the entries without checking permissions, because directories can be closed to this process.
+    for name in path.components.dropFirst(filesystem.home.path.components.count) {
+      let (rule, record) = try await self.storedRule(of: directory)
+      wanted = rule?.applying(to: record, in: filesystem.home) ?? wanted
+      guard let entry = try await filesystem.newestEntry(name, in: directory)?.entry else { throw .notFound }
+      directory = try await filesystem.state(of: entry)
+    }
+    wanted?.isInherited = true
+    let (present, record) = try await self.storedRule(of: directory)
+    guard present?.isInherited ?? true, present != wanted else { return true }
+    var change = AttributeChange()
+    change.trash = wanted ?? (try? TrashRule(keptSeconds: nil))
+    var edit = Edit(filesystem, caller: .principal(filesystem.identity.path))
+    edit.setAttributes(
+      of: record, change,
+      extendedAttributes: try filesystem.updatedExtendedAttributes(of: record, directory, after: change))
+    return try await filesystem.commit(&edit) != nil
+  }
+
+  private func storedRule(of directory: InodeState) async throws(FilesystemError) -> (
+    rule: TrashRule?, record: InodeRecord
+  ) {
+    guard let record = try await self.filesystem.newestVersion(directory)?.record else { throw .notFound }
+    guard let key = directory.key else { throw .noKey(directory.fileID) }
+    let cipher = SectorCipher(key: key, contentID: record.content.part.stableContentID)
+    do {
+      return (try ExtendedAttributes(opening: record.attributes.part.extendedAttributes, with: cipher).trash, record)
+    } catch {
+      throw .dataLoss(record.fileID, .record)
+    }
+  }
+}
+
+extension TrashRule {
+  /// This stored rule of a directory; nil if it is a copy that is no longer needed, and may be stale.
+  func applying(to directory: InodeRecord, in home: FilesystemHome) -> TrashRule? {
+    !self.isInherited || directory.attributes.part.servedByGeneration != nil || directory.fileID == home.fileID
+      ? self : nil
+  }
+}
