@@ -122,7 +122,7 @@ extension SectorStore {
     if self.hasRefusedForSpace.exchange(false, ordering: .relaxed) || isLow {
       // Stop keeping log entries for other members. Members that lack these entries get a snapshot.
       let retainedAfter = self.live.state.withLock { state in
-        state.releaseSlotsRetainedForMembers()
+        if isLow { state.releaseSlotsForFullDisk() } else { state.releaseSlotsRetainedForMembers() }
         return state.entriesReadableAfter
       }
       self.queue.withLock { $0.recycleThrough = retainedAfter }

@@ -217,14 +217,14 @@ package final class SectorStore: Sendable {
     var writer = Writer(
       live: live, applying: self.applier, log: log, sectors: self.sectors, nodes: self.nodes,
       configuration: configuration, reserve: reserve,
-      makeRoom: {
+      makeRoom: { isLastResort in
         // A checkpoint frees the slots of superseded blocks.
         let (frees, isRemoving) = live.state.withLock { ($0.checkpointWouldFreeSlots, $0.isRemovingTruncatedGroups) }
         guard frees || isRemoving else { return false }
         Self.requestCheckpoint(checkpoints, waits: true)
         // The first checkpoint after the removal of a very large file frees none of its slots yet.
         if isRemoving { Self.requestCheckpoint(checkpoints, waits: true) }
-        live.state.withLock { $0.releaseSlotsRetainedForMembers() }
+        live.state.withLock { isLastResort ? $0.releaseSlotsForFullDisk() : $0.releaseSlotsRetainedForMembers() }
         return true
       })
     try writer.recover(appliesLog: appliesLog)

@@ -16,7 +16,7 @@ struct DamagedLogTests {
       $0.checkpointThresholdSupersededBytes = 1 << 30
     }
     // The snapshot keeps checkpoints from freeing segments.
-    let snapshot = try await patient.store.snapshot()
+    let snapshot = try await patient.store.snapshot(keepsLog: true)
     try await patient.change(generator.number(60...120))
     try await patient.store.checkpoint()
     let applied = patient.store.status().checkpointIndex
@@ -148,7 +148,7 @@ struct LogScrubTests {
     }
     defer { patient.store.stopWithoutCheckpoint() }
     // The snapshot keeps checkpoints from freeing segments.
-    let snapshot = try await patient.store.snapshot()
+    let snapshot = try await patient.store.snapshot(keepsLog: true)
     try await patient.change(generator.number(20...200))
     let before = try self.contents(patient)
     let segment = try #require(try patient.segments.randomElement(using: &generator))
@@ -209,9 +209,9 @@ extension LogScrubTests {
     #expect(member.store.knownDamage.places == [place])
     // The log still accepts entries.
     try await member.write(2, first: 6, [(4, self.put(2, 1))])
-    try await member.apply(5)
     // The snapshot keeps the entries after it.
-    let snapshot = try await member.store.snapshot()
+    let snapshot = try await member.store.snapshot(keepsLog: true)
+    try await member.apply(5)
     #expect(try await member.store.repairLocally(place) == .waits)
     snapshot.close()
     #expect(try await member.store.repairLocally(place) == .repaired)

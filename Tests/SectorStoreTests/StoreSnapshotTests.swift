@@ -389,33 +389,6 @@ struct StoreSnapshotTests {
     }
   }
 
-  @Test("A snapshot holds space: a full disk refuses changes until the snapshot ends")
-  func holdsSlots() async throws {
-    let bench = try Bench { $0.dataFileGrowthBytes = 256 << 10 }
-    let store = bench.store
-    defer { store.stopWithoutCheckpoint() }
-    var version: UInt64 = 1
-    func put() async throws(StoreError) {
-      _ = try await store.commit(Bench.put(1, version, Dictionary(uniqueKeysWithValues: (0..<20).map { ($0, 4) })))
-      version += 1
-    }
-    try await put()
-    bench.disk.limitCapacity(bench.disk.usedBytes)
-    // Rewrite the same 20 sectors repeatedly, with 64 slots.
-    for _ in 0..<20 { try await put() }
-    let first = try await store.snapshot()
-    let second = try await store.snapshot()
-    first.close()
-    var refusal: StoreError?
-    for _ in 0..<10 where refusal == nil {
-      do throws(StoreError) { try await put() } catch { refusal = error }
-    }
-    #expect(refusal == .noSpace)
-    #expect(try Snapshots.items(second).count == 3)
-    second.close()
-    for _ in 0..<20 { try await put() }
-  }
-
   @Test("An import refuses items that no donor sends")
   func faults() async throws {
     let directory = try Scratch()

@@ -194,11 +194,14 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.state.withLock { $0.identities[path].map { $0.lastLogIndex > .zero } ?? true }
   }
 
+  private func requestIdentity(_ path: TreePath) async throws -> MemberIdentity {
+    try await self.connections.introduceReturningIdentity(
+      MemberIdentity(of: self.cluster, self.ownRun), to: path, at: self.cluster.addresses(of: path))
+  }
+
   private func queryIdentity(_ path: TreePath) async {
-    let own = MemberIdentity(of: self.cluster, self.ownRun)
     do {
-      let answer = try await self.connections.introduceReturningIdentity(
-        own, to: path, at: self.cluster.addresses(of: path))
+      let answer = try await self.requestIdentity(path)
       // A process without a store is not a member yet. A process with the store of another incarnation is not the
       // wanted member.
       if answer.lastLogIndex > .zero {
@@ -321,12 +324,28 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   private static let logRetentionAfterSnapshot = Duration.seconds(30)
 
+  /// Whether the process at a path answers now. A snapshot costs a checkpoint and disk space, so an absent process gets
+  /// none. Pauses after a failure, because the consensus repeats its request.
+  private func answersBeforeSnapshot(_ path: TreePath) async -> Bool {
+    do {
+      _ = try await self.requestIdentity(path)
+      return true
+    } catch {
+      self.incarnations.checkRefusal(error)
+      self.logger.debug(
+        "a process that needs a snapshot does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
+      self.expireCachedIdentity(path)
+      try? await Task.sleep(for: .seconds(1))
+      return false
+    }
+  }
+
   private func sendSnapshot(to member: MemberID) async {
     var index: StoreLogIndex?
     var isRefused = false
-    if let path = self.cluster.path(of: member) {
+    if let path = self.cluster.path(of: member), await self.answersBeforeSnapshot(path) {
       do {
-        let snapshot = try await self.cluster.store.snapshot()
+        let snapshot = try await self.cluster.store.snapshot(keepsLog: true)
         defer { snapshot.close() }
         let peer = MemberPeer(id: member, path: path, addresses: self.cluster.addresses(of: path))
         self.logger.info(
@@ -345,9 +364,6 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         if self.state.withLock({ $0.damageHandover.shouldHandOver(after: error, at: .now) }) {
           await LeadershipHandover.handOverLeadership(self.cluster.replica)
         }
-        // If the member's disk hangs, the next snapshot follows soon and is open for just as long. The store reuses
-        // disk space only after a checkpoint without an open snapshot, so write one in between.
-        if (error as? StatusDetails)?.code == .deadlineExceeded { try? await self.cluster.store.checkpoint() }
         try? await Task.sleep(for: .seconds(1))
       }
       self.expireCachedIdentity(path)

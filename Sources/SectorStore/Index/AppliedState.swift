@@ -41,8 +41,8 @@ struct AppliedState: Sendable {
 
   /// Slots that only the index still refers to. The next checkpoint frees them, or keeps their blocks for other
   /// members.
-  private(set) var slotsFreedByNextCheckpoint = FreedSlotNumbers()
-  private var slotsFreedByRunningCheckpoint = FreedSlotNumbers()
+  private(set) var slotsFreedByNextCheckpoint = SlotNumbers()
+  private var slotsFreedByRunningCheckpoint = SlotNumbers()
   /// Entries that earlier checkpoints have moved to the index, by checkpoint, oldest first. They are retained so that
   /// members that lag can get them instead of a snapshot. Dropped when space is short.
   private var checkpointedEntriesRetainedForMembers: [RetainedEntries] = []
@@ -55,9 +55,8 @@ struct AppliedState: Sendable {
   /// Entries after this one can be read whole, including their blocks.
   private(set) var entriesReadableAfter: LogIndex
   /// Slots that are free for reuse, until the writer takes them.
-  private var reusableSlots = FreedSlotNumbers()
-  /// Number of readers that block the reuse of freed slots, because they still read an older state of the index.
-  private var readersPreventingSlotReuse = 0
+  private var reusableSlots = SlotNumbers()
+  private var snapshotHolds: SnapshotHolds = SnapshotHolds()
 
   /// Whether the next checkpoint is written even if the index has all entries; see ``scheduleSessionAndFactRewrite()``
   /// and ``removeIfTruncated(_:row:)``.
@@ -90,29 +89,13 @@ struct AppliedState: Sendable {
     var isWhole: Bool
   }
 
-  struct FreedSlotNumbers: Sendable {
-    var sectors = SlotSet()
-    var nodes = SlotSet()
-
-    var isEmpty: Bool { self.sectors.isEmpty && self.nodes.isEmpty }
-
-    mutating func append(_ slot: UInt64, level: UInt8) {
-      if level == 0 { self.sectors.insert(slot) } else { self.nodes.insert(slot) }
-    }
-
-    mutating func append(_ other: FreedSlotNumbers) {
-      self.sectors.formUnion(other.sectors)
-      self.nodes.formUnion(other.nodes)
-    }
-  }
-
   /// The entries that a checkpoint has moved to the index.
   private struct RetainedEntries {
     var lastIndex: LogIndex
     /// Size of the entries in the log.
     var logBytes: Int
     /// Slots to which only entries through `lastIndex` refer.
-    var slots: FreedSlotNumbers
+    var slots: SlotNumbers
   }
 
   /// The effects of an entry, computed before they are applied.
@@ -279,6 +262,7 @@ struct AppliedState: Sendable {
       self.recordCache.remove(change.inode)
       self.inodeMax = max(self.inodeMax, change.inode)
     }
+    self.snapshotHolds.noteFilled(body.blocks)
     for edit in effects.groups { self.replace(edit) }
     for (inode, truncation) in effects.truncations { self.add(truncation, of: inode) }
     for opening in body.sessionsOpened {
@@ -306,13 +290,8 @@ struct AppliedState: Sendable {
   mutating func applyWithoutEffects(
     index: LogIndex, term: UInt64, logBytes: Int, blocks: [LoggedChange.BlockPlacement]
   ) {
-    for block in blocks {
-      for run in block.runs {
-        for slot in run.first..<run.first + UInt64(run.count) {
-          self.slotsFreedByNextCheckpoint.append(slot, level: block.level)
-        }
-      }
-    }
+    // The index never refers to these slots, so no snapshot needs them.
+    self.slotsFreedByNextCheckpoint.append(blocks)
     self.advance(to: index, term: term, logBytes: logBytes)
   }
 
@@ -358,7 +337,7 @@ struct AppliedState: Sendable {
     }
     let inode = edit.key.inode
     guard let pins = self.pins[inode] else {
-      for item in died { self.slotsFreedByNextCheckpoint.append(item.slot, level: edit.key.level) }
+      for item in died { self.free(item.slot, level: edit.key.level) }
       return
     }
     var chain = self.supersededBlockGroups[inode]?[edit.key] ?? []
@@ -384,9 +363,14 @@ struct AppliedState: Sendable {
       if let heir = chain.lastIndex(where: { $0.group[item.position].slot == item.slot }) {
         chain[heir].last.append(item)
       } else {
-        self.slotsFreedByNextCheckpoint.append(item.slot, level: level)
+        self.free(item.slot, level: level)
       }
     }
+  }
+
+  private mutating func free(_ slot: UInt64, level: UInt8) {
+    self.slotsFreedByNextCheckpoint.append(slot, level: level)
+    self.snapshotHolds.noteFreed(slot, level: level)
   }
 
   // MARK: Truncations of very many groups
@@ -441,9 +425,9 @@ struct AppliedState: Sendable {
   /// Whether a checkpoint would begin or continue to remove truncated groups.
   var canRemoveTruncatedGroups: Bool { !self.active.truncations.isEmpty || self.nextRemovableTruncatedGroups != nil }
 
-  /// Whether the next checkpoints free slots of truncated groups.
+  /// Whether the next checkpoints are sure to free slots of truncated groups. An open snapshot may hold these.
   var isRemovingTruncatedGroups: Bool {
-    self.readersPreventingSlotReuse == 0 && self.truncations.contains { !self.arePinned($0.value, of: $0.key) }
+    self.snapshotHolds.isEmpty && self.truncations.contains { !self.arePinned($0.value, of: $0.key) }
   }
 
   /// Whether a pinned version may need the groups that these truncations affect.
@@ -535,9 +519,9 @@ struct AppliedState: Sendable {
     if self.isCheckpointed {
       if !self.slotsFreedByNextCheckpoint.isEmpty {
         self.retainForMembers(self.slotsFreedByNextCheckpoint, logBytes: 0)
-        self.slotsFreedByNextCheckpoint = FreedSlotNumbers()
+        self.slotsFreedByNextCheckpoint = SlotNumbers()
       }
-      if !self.retainsEntriesForMembers, self.readersPreventingSlotReuse == 0 { self.releaseSlotsRetainedForMembers() }
+      if !self.retainsEntriesForMembers { self.releaseSlotsRetainedForMembers() }
     }
   }
 
@@ -561,7 +545,7 @@ struct AppliedState: Sendable {
     self.active.lastIndex = frozen.lastIndex
     self.active.lastTerm = frozen.lastTerm
     self.slotsFreedByRunningCheckpoint = self.slotsFreedByNextCheckpoint
-    self.slotsFreedByNextCheckpoint = FreedSlotNumbers()
+    self.slotsFreedByNextCheckpoint = SlotNumbers()
     return frozen
   }
 
@@ -583,15 +567,13 @@ struct AppliedState: Sendable {
     self.indexInodeMax = self.inodeMax
     self.frozen = nil
     self.retainForMembers(self.slotsFreedByRunningCheckpoint, logBytes: frozen.logBytes)
-    self.slotsFreedByRunningCheckpoint = FreedSlotNumbers()
+    self.slotsFreedByRunningCheckpoint = SlotNumbers()
     if !self.retainsEntriesForMembers { self.releaseSlotsRetainedForMembers() }
     return self.lastCheckpointedLayer
   }
 
   /// The last entry that need not be kept for other members once this layer is in the index; nil if all must be kept.
   private func lastDispensableIndex(before layer: ChangeLayer) -> LogIndex? {
-    // Keep the entries after an open snapshot: the member that gets the snapshot will ask for them.
-    guard self.readersPreventingSlotReuse == 0 else { return nil }
     let retained = self.checkpointedEntriesRetainedForMembers
     let slotCount = retained.reduce(0) { $0 + $1.slots.sectors.count + $1.slots.nodes.count }
     // Removing a very large file takes many checkpoints. Do not drop the entries before each of them.
@@ -613,7 +595,7 @@ struct AppliedState: Sendable {
   }
 
   /// Notes slots to which only entries through the present checkpoint refer, and the size of more of these entries.
-  private mutating func retainForMembers(_ slots: FreedSlotNumbers, logBytes: Int) {
+  private mutating func retainForMembers(_ slots: SlotNumbers, logBytes: Int) {
     let last = self.checkpointedEntriesRetainedForMembers.count - 1
     if last >= 0, self.checkpointedEntriesRetainedForMembers[last].lastIndex == self.checkpointIndex {
       self.checkpointedEntriesRetainedForMembers[last].logBytes += logBytes
@@ -624,52 +606,62 @@ struct AppliedState: Sendable {
     }
   }
 
-  /// Frees the slots that were retained for other replicas, which can then no longer get earlier entries.
-  mutating func releaseSlotsRetainedForMembers() {
-    guard self.readersPreventingSlotReuse == 0 else { return }
-    self.releaseSlotsRetainedForMembers(through: self.checkpointIndex)
+  /// Frees the slots that were retained for other replicas, which can then no longer get earlier entries. Keeps the
+  /// entries that the receiver of an open snapshot will ask for.
+  mutating func releaseSlotsRetainedForMembers() { self.releaseSlotsRetainedForMembers(through: self.checkpointIndex) }
+
+  /// Frees all retained slots that can be reused, as the last resort on a full disk. The receiver of an open snapshot
+  /// may then need another snapshot.
+  mutating func releaseSlotsForFullDisk() {
+    self.releaseSlotsRetainedForMembers()
+    let holds = self.snapshotHolds
+    if self.checkpointedEntriesRetainedForMembers.allSatisfy({ holds.unheld(of: $0.slots).isEmpty }) { return }
+    self.snapshotHolds.giveUpLog()
+    self.releaseSlotsRetainedForMembers()
   }
 
-  private mutating func releaseSlotsRetainedForMembers(through index: LogIndex) {
+  private mutating func releaseSlotsRetainedForMembers(through wanted: LogIndex) {
+    let index = min(wanted, self.snapshotHolds.logKeptAfter ?? wanted)
     let count = self.checkpointedEntriesRetainedForMembers.prefix { $0.lastIndex <= index }.count
     for checkpoint in self.checkpointedEntriesRetainedForMembers.prefix(count) {
-      self.reusableSlots.append(checkpoint.slots)
+      self.reusableSlots.append(self.snapshotHolds.withholdReturningRest(checkpoint.slots))
     }
     self.checkpointedEntriesRetainedForMembers.removeFirst(count)
     self.entriesReadableAfter = index
   }
 
   /// Whether a checkpoint would free slots for the writer.
-  var checkpointWouldFreeSlots: Bool {
-    self.readersPreventingSlotReuse == 0
-      && !(self.slotsFreedByNextCheckpoint.isEmpty && self.slotsFreedByRunningCheckpoint.isEmpty
-        && self.checkpointedEntriesRetainedForMembers.allSatisfy(\.slots.isEmpty)
-        && self.reusableSlots.isEmpty)
-  }
+  var checkpointWouldFreeSlots: Bool { self.reclaimableSlots != (0, 0) }
 
-  /// Slots that only the index still refers to. The next checkpoints free them.
+  /// Freed slots that no snapshot holds. The next checkpoints make them reusable.
   var reclaimableSlots: (sectors: Int, nodes: Int) {
-    guard self.readersPreventingSlotReuse == 0 else { return (0, 0) }
     let parts =
       [self.slotsFreedByNextCheckpoint, self.slotsFreedByRunningCheckpoint, self.reusableSlots]
       + self.checkpointedEntriesRetainedForMembers.map(\.slots)
-    return (parts.reduce(0) { $0 + $1.sectors.count }, parts.reduce(0) { $0 + $1.nodes.count })
+    let held = self.snapshotHolds.pendingCounts
+    let sectors: Int = parts.reduce(0) { $0 + $1.sectors.count }
+    let nodes: Int = parts.reduce(0) { $0 + $1.nodes.count }
+    return (sectors - held.sectors, nodes - held.nodes)
   }
 
-  /// Prevents the reuse of slots that the index refers to now or later, until ``allowSlotReuse()``.
-  mutating func preventSlotReuse() { self.readersPreventingSlotReuse += 1 }
-
-  mutating func allowSlotReuse() {
-    assert(self.readersPreventingSlotReuse > 0)
-    self.readersPreventingSlotReuse -= 1
-    if self.readersPreventingSlotReuse == 0, !self.retainsEntriesForMembers, self.isCheckpointed {
-      self.releaseSlotsRetainedForMembers()
-    }
-  }
-
-  mutating func takeReusableSlots() -> FreedSlotNumbers {
-    if self.reusableSlots.isEmpty || self.readersPreventingSlotReuse > 0 { return FreedSlotNumbers() }
-    defer { self.reusableSlots = FreedSlotNumbers() }
+  mutating func takeReusableSlots() -> SlotNumbers {
+    defer { self.reusableSlots = SlotNumbers() }
     return self.reusableSlots
+  }
+
+  // MARK: Snapshots
+
+  /// Prevents the reuse of slots that the index refers to, now or before ``noteSnapshotRowsFixed(_:)``.
+  mutating func beginSnapshotHold(keepsLog: Bool) -> SnapshotHolds.ID {
+    var slots = self.slotsFreedByNextCheckpoint
+    slots.append(self.slotsFreedByRunningCheckpoint)
+    return self.snapshotHolds.begin(holding: slots, logAfter: keepsLog ? self.checkpointIndex : nil)
+  }
+
+  mutating func noteSnapshotRowsFixed(_ hold: SnapshotHolds.ID) { self.snapshotHolds.noteRowsFixed(hold) }
+
+  mutating func endSnapshotHold(_ hold: SnapshotHolds.ID) {
+    self.reusableSlots.append(self.snapshotHolds.endReturningReusable(hold))
+    if !self.retainsEntriesForMembers, self.isCheckpointed { self.releaseSlotsRetainedForMembers() }
   }
 }

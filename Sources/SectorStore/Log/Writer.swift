@@ -25,8 +25,9 @@ struct Writer: Sendable {
   private let applier: SharedApplier
   private var sectorWriter: SlotWriter
   private var nodeWriter: SlotWriter
-  /// Frees slots by writing a checkpoint. Returns whether another attempt is worthwhile.
-  private let freeSlotsByCheckpoint: @Sendable () -> Bool
+  /// Frees slots by writing a checkpoint. Returns whether another attempt is worthwhile. As the last resort, also drops
+  /// the log entries that are kept for the receiver of a snapshot.
+  private let freeSlotsByCheckpoint: @Sendable (_ isLastResort: Bool) -> Bool
   private let reserve: DiskReserve
 
   private struct Staged: Sendable {
@@ -46,7 +47,7 @@ struct Writer: Sendable {
 
   init(
     live: LiveState, applying: SharedApplier, log: SegmentedLog, sectors: DataFiles, nodes: DataFiles,
-    configuration: StoreConfiguration, reserve: DiskReserve, makeRoom: @escaping @Sendable () -> Bool
+    configuration: StoreConfiguration, reserve: DiskReserve, makeRoom: @escaping @Sendable (Bool) -> Bool
   ) {
     self.live = live
     self.applier = applying
@@ -363,12 +364,12 @@ struct Writer: Sendable {
   /// - Parameter isFirm: whether the blocks may use the space for log and index, and the reserve, as a last resort.
   private mutating func allocate(_ count: Int, level: UInt8, isFirm: Bool) throws(StoreError) -> [SlotRun] {
     var runs: [SlotRun] = []
-    for attempt in 0..<2 {
+    for attempt in 0..<3 {
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
       try self.growDataFilesIfSpaceAllows(level, for: count, reserved: self.configuration.bytesLeftForLog)
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
-      if attempt == 0 {
-        guard self.freeSlotsByCheckpoint() else { break }
+      if attempt < 2 {
+        guard self.freeSlotsByCheckpoint(attempt == 1) else { break }
         self.reclaimFreedSlots()
       }
     }

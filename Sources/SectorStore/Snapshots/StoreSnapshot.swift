@@ -5,9 +5,7 @@ internal import Synchronization
 /// The contents of a store as of one entry of the log, to be read in pieces while the store is in use.
 ///
 /// Reads block, so call them with ``SectorStore/runOnReaderThread(_:)``; they run one at a time. An open snapshot costs
-/// disk space: freed slots are not reused, so the data files grow with each write, and SQLite's log grows with each
-/// checkpoint. If the disk is full, changes that need slots are refused until the snapshot is closed. Checkpoints and
-/// the segments of the store's log work as usual.
+/// disk space: the slots of its own blocks are not reused, and SQLite's log grows with each checkpoint.
 package final class StoreSnapshot: Sendable {
   /// The last entry that the snapshot contains, and its term.
   package let index: LogIndex
@@ -18,13 +16,14 @@ package final class StoreSnapshot: Sendable {
   private let sectors: DataFiles
   private let nodes: DataFiles
   private let isOpen = Mutex(true)
+  private let hold: SnapshotHolds.ID
 
-  /// The caller must call `preventSlotReuse()` before it creates `rows`. ``close()`` undoes that call. If this throws,
-  /// the caller must undo it.
-  fileprivate init(_ store: SectorStore, rows: any StoreIndexSnapshot) throws(StoreError) {
+  /// - Parameter hold: begun before `rows` were created. ``close()`` ends it. If this throws, the caller must end it.
+  fileprivate init(_ store: SectorStore, rows: any StoreIndexSnapshot, hold: SnapshotHolds.ID) throws(StoreError) {
     (self.index, self.term) = try rows.lastApplied()
     self.sectorSize = store.configuration.sectorSize
     self.rows = rows
+    self.hold = hold
     self.storeState = store.live
     self.sectors = store.sectors
     self.nodes = store.nodes
@@ -40,7 +39,7 @@ package final class StoreSnapshot: Sendable {
     }
     guard wasOpen else { return }
     self.rows.close()
-    self.storeState.state.withLock { $0.allowSlotReuse() }
+    self.storeState.state.withLock { $0.endSnapshotHold(self.hold) }
   }
 
   /// Reads the items after a cursor, or from the start. Returns them in the order of their cursors: at least one, and
@@ -175,21 +174,27 @@ package final class StoreSnapshot: Sendable {
 extension SectorStore {
   /// Makes a snapshot of at least everything applied by now. Writes a checkpoint first, and throws its error if that
   /// fails. Several snapshots may be open at a time.
-  package func snapshot() async throws(StoreError) -> StoreSnapshot {
-    try await self.runOnReaderThread { () throws(StoreError) in
+  ///
+  /// - Parameter keepsLog: whether to keep all later log entries with their blocks while the disk has room, for a
+  ///   member that continues with them.
+  package func snapshot(keepsLog: Bool = false) async throws(StoreError) -> StoreSnapshot {
+    try await self.checkpoint()
+    return try await self.runOnReaderThread { () throws(StoreError) in
       try self.live.throwIfFailed()
-      // Prevent the reuse of slots before reading the index, so that the blocks that it refers to are not overwritten.
-      self.live.state.withLock { $0.preventSlotReuse() }
+      // Hold the slots before reading the index, so that the blocks that it refers to are not overwritten.
+      let hold = self.live.state.withLock { $0.beginSnapshotHold(keepsLog: keepsLog) }
       do throws(StoreError) {
-        Self.requestCheckpoint(self.checkpoints, waits: true)
-        if let error = self.checkpoints.withLock({ $0.lastError }) { throw error }
         let rows = try self.live.index.snapshot()
-        do throws(StoreError) { return try StoreSnapshot(self, rows: rows) } catch {
+        do throws(StoreError) {
+          let snapshot = try StoreSnapshot(self, rows: rows, hold: hold)
+          self.live.state.withLock { $0.noteSnapshotRowsFixed(hold) }
+          return snapshot
+        } catch {
           rows.close()
           throw error
         }
       } catch {
-        self.live.state.withLock { $0.allowSlotReuse() }
+        self.live.state.withLock { $0.endSnapshotHold(hold) }
         throw error
       }
     }

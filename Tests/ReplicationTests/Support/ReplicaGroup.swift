@@ -76,7 +76,7 @@ final class ReplicaGroup: Sendable {
       guard let life = donor.life else { continue }
       for id in life.driver.takeSnapshotRequests().keys {
         guard let member = self.members.first(where: { $0.id == id }), member.life != nil,
-          let snapshot = try? await life.store.snapshot()
+          let snapshot = try? await life.store.snapshot(keepsLog: true)
         else {
           life.driver.snapshotTransferEnded(for: id, through: nil)
           continue
