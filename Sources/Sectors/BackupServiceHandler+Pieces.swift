@@ -17,20 +17,21 @@ extension BackupServiceHandler {
     request: RPCAsyncSequence<Blocktree_V1_BackupPiecesRequest, any Error>,
     response: RPCWriter<Blocktree_V1_BackupPiecesResponse>, context: ServerContext
   ) async throws {
-    try await self.sendWhilePermittedAndActive(context, idleTime: Self.answerTimeout) { watch in
+    try await self.sendWhilePermittedAndActive(context, idleTime: Self.answerTimeout) { watch, mayBeStale in
       var exchange = BackupPieceSender(
         requests: request.makeAsyncIterator(), response: response, watch: watch, handler: self)
       guard let first = try await exchange.requests.next(isolation: #isolation), first.wanted.isEmpty else {
         throw SectorError.invalid(field: "wanted")
       }
-      do { try await self.sendPieces(by: &exchange) } catch is BackupPieceSender.ClientFinished {}
+      do { try await self.sendPieces(by: &exchange, mayBeStale: mayBeStale) } catch is BackupPieceSender.ClientFinished
+      {}
     }
   }
 
-  private func sendPieces(by exchange: inout BackupPieceSender) async throws {
+  private func sendPieces(by exchange: inout BackupPieceSender, mayBeStale: Bool) async throws {
     var cutter = BackupCutter()
     let response = exchange.response
-    let trailer = try await self.forEachPage(exchange.watch) { header in
+    let trailer = try await self.forEachPage(exchange.watch, mayBeStale: mayBeStale) { header in
       try await response.write(.with { $0.header = header })
     } _: { page in
       for item in page.items {

@@ -21,7 +21,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   private let backupLock = BackupLock()
   private let damagedPage = DamagedPagePosition()
 
-  /// A client that reads nothing for this long is disconnected: while its snapshot is open, the disk fills up.
+  /// A client that reads nothing for this long is disconnected: its open snapshot holds disk space.
   private static let idleTimeout = Duration.seconds(60)
 
   /// Interval between checks that the caller may still make backups.
@@ -48,7 +48,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     request: Blocktree_V1_BackupRequest, response: RPCWriter<Blocktree_V1_BackupResponse>, context: ServerContext
   ) async throws {
     try await self.sendWhilePermittedAndActive(context, idleTime: Self.idleTimeout) {
-      try await self.send(to: response, $0)
+      try await self.send(to: response, $0, mayBeStale: $1)
     }
   }
 
@@ -56,7 +56,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   /// `idleTime`, or if the server shuts down.
   func sendWhilePermittedAndActive(
     _ context: ServerContext, idleTime: Duration,
-    _ send: @escaping @Sendable (StalledClientDetector) async throws -> Void
+    _ send: @escaping @Sendable (StalledClientDetector, _ mayBeStale: Bool) async throws -> Void
   ) async throws {
     guard case .credential(let caller) = context.caller, try await Self.mayBackUp(caller, self.cluster) else {
       throw SectorError.permissionDenied
@@ -67,9 +67,9 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     let cluster = self.cluster
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask {
-        try await self.catchUp(for: caller)
+        let isCurrent = try await self.catchUp(for: caller)
         watch.noteActivity()
-        try await send(watch)
+        try await send(watch, !isCurrent)
       }
       tasks.addTask {
         // End the stream when the server shuts down. Otherwise the shutdown would wait for the backup.
@@ -94,15 +94,20 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
 
   /// Tries to apply all acknowledged commits. After a restart, a member has only the state of its last checkpoint until
   /// it learns the commit index. If no leader answers, the backup is still made: this may be the last copy of the data.
-  private func catchUp(for caller: VerifiedCredential) async throws {
+  ///
+  /// - Returns: whether this member has caught up.
+  private func catchUp(for caller: VerifiedCredential) async throws -> Bool {
     let isCurrent = try await self.cluster.catchUp(within: Self.catchUpTimeout)
     // The entries that were just applied may have revoked the permission.
     guard try await Self.mayBackUp(caller, self.cluster) else { throw SectorError.permissionDenied }
     if !isCurrent { self.onStaleBackup() }
+    return isCurrent
   }
 
-  private func send(to response: RPCWriter<Blocktree_V1_BackupResponse>, _ watch: StalledClientDetector) async throws {
-    let trailer = try await self.forEachPage(watch) { header in
+  private func send(
+    to response: RPCWriter<Blocktree_V1_BackupResponse>, _ watch: StalledClientDetector, mayBeStale: Bool
+  ) async throws {
+    let trailer = try await self.forEachPage(watch, mayBeStale: mayBeStale) { header in
       try await response.write(.with { $0.header = header })
     } _: { page in
       var requests = SnapshotInstallRequestBuilder(page.items)
@@ -122,18 +127,18 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   ///
   /// - Parameter watch: must not count the time for repairs as the client's.
   func forEachPage(
-    _ watch: StalledClientDetector,
+    _ watch: StalledClientDetector, mayBeStale: Bool,
     begin: (Blocktree_V1_BackupHeader) async throws -> Void, _ body: (BackupPage) async throws -> Void
   ) async throws -> Blocktree_V1_BackupTrailer {
     let time = self.cluster.now()
     do {
       let snapshot = try await self.cluster.store.snapshot()
-      // While the snapshot is open, the space of removed data is not freed.
+      // While the snapshot is open, the space of its data is not reused.
       defer { snapshot.close() }
       // The client tries another member only if it has no header yet. So look for known damage before the header.
       if let cursor = self.damagedPage.take() { _ = try await self.readPage(snapshot, after: cursor, watch) }
       var page = try await self.readPage(snapshot, after: nil, watch)
-      try await begin(self.header(snapshot, time))
+      try await begin(self.header(snapshot, time, mayBeStale: mayBeStale))
       var tally = BackupTally()
       while true {
         let next = page.next
@@ -175,7 +180,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     }
   }
 
-  private func header(_ snapshot: StoreSnapshot, _ time: Int64) -> Blocktree_V1_BackupHeader {
+  private func header(_ snapshot: StoreSnapshot, _ time: Int64, mayBeStale: Bool) -> Blocktree_V1_BackupHeader {
     .with {
       $0.generation = self.cluster.generation.rawValue
       $0.sectorSize = UInt32(clamping: self.cluster.sectorSize)
@@ -183,6 +188,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       $0.term = snapshot.term
       $0.domain = Data(self.cluster.member.credential.domain.digest.bytes)
       $0.timeNs = time
+      $0.mayBeStale = mayBeStale
       $0.process = self.cluster.member.credential.path.description
     }
   }

@@ -130,6 +130,11 @@ struct Restore: AsyncParsableCommand {
         + "it is the only process of its cluster now"
         + (result.incarnation.map { ", in incarnation \($0)" }
           ?? "; make sure that no other process runs with its old store"))
+    if result.backup.mayBeStale {
+      Output.line(
+        "warning: the backup may be stale: its process could not catch up with a leader, so an earlier backup may have "
+          + "more recent changes")
+    }
     self.printDamagedFiles(result.backup)
     self.printPrincipals(result)
     if let revived = result.recreatedProcess { try await self.printNextSteps(revived, result.process, directory) }

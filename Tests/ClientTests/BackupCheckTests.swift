@@ -44,6 +44,41 @@ struct BackupCheckTests {
     }
   }
 
+  @Test("ignores the files of other programs, but not a backup that was overwritten")
+  func foreignFiles() async throws {
+    let scratch = try Scratch()
+    let place = LocalBackupLocation("\(scratch.path)/kept")
+    try await place.write([0], to: ".DS_Store")
+    let store = try await BackupStore.openOrCreate(at: place)
+    _ = try await Self.piece([1, 2, 3], in: store)
+    let id = "2026-12-22T02-00-05Z"
+    for name in ["\(id).backup", "._\(id).backup", "notes.backup", "pieces/.DS_Store", "pieces/._ab"] {
+      try await place.write([0, 5, 22, 7], to: name)
+    }
+    try await place.write(BackupFormat.beginning(), to: "exported.backup")
+    #expect(try await store.checkAndQuarantine().backups == [id])
+    #expect(try await store.remove([]).obstacles == [id])
+    #expect(try await store.remove([id]).pieceCount == 1)
+  }
+
+  @Test("reports damage on a read-only target without moving it")
+  func readOnly() async throws {
+    let scratch = try Scratch()
+    let store = try await BackupStore.openOrCreate(at: LocalBackupLocation("\(scratch.path)/kept"))
+    let piece = try await Self.piece([1, 2, 3], in: store)
+    try await Self.add("a", [piece], to: store)
+    let path = StoredBackup.relativePath(of: piece)
+    try await store.location.write([1, 2, 4], to: path)
+    let damage = try await store.withLockEvenIfReadOnly { isReadOnly in
+      guard isReadOnly else { throw BlocktreeError.localFile(path, EROFS) }
+      // Other programs still cannot change the store meanwhile.
+      await #expect(throws: BlocktreeError.self) { try await store.withLock {} }
+      return try await store.checkAndQuarantine(isReadOnly: true)
+    }
+    #expect(damage.backups == ["a"] && damage.pieces == [path])
+    #expect(try await store.location.readWhole(path, limit: 10) == [1, 2, 4])
+  }
+
   @Test("reports files that are larger than any backup writes, moves such a piece away, and goes on")
   func largeFiles() async throws {
     let scratch = try Scratch()

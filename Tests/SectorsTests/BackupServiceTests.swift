@@ -149,7 +149,8 @@ struct BackupServiceTests {
       try await MemberPair.with(self.copyToPair(service), in: test.domain) { pair in
         try await TestServer.with(pair.members[0], as: test.domain.node, in: test.domain, onStaleBackup: report) {
           let isolated = TestService(test: test, server: $0)
-          #expect(try await isolated.backup(as: test.domain.ann).last?.hasTrailer == true)
+          let stale = try await isolated.backup(as: test.domain.ann)
+          #expect(stale.first?.header.mayBeStale == true && stale.last?.hasTrailer == true)
           #expect(reportCount.withLock { $0 } == 1)
           pair.connect()
           // On a busy machine, an election can take longer than the member waits for it.
@@ -157,7 +158,9 @@ struct BackupServiceTests {
             let former = reportCount.withLock { $0 }
             let responses = try await isolated.backup(as: test.domain.ann)
             #expect(responses.last?.hasTrailer == true)
-            return reportCount.withLock { $0 } == former
+            let isCurrent = reportCount.withLock { $0 } == former
+            #expect(responses.first?.header.mayBeStale == !isCurrent)
+            return isCurrent
           }
         }
       }

@@ -45,9 +45,11 @@ package protocol BackupLocation: Sendable {
 
   /// Runs `body` under a lock that excludes all other programs, on all machines. Fails at once if the lock is taken.
   ///
-  /// - Parameter file: an existing file.
+  /// - Parameters:
+  ///   - file: an existing file.
+  ///   - isShared: whether to admit other shared locks. Such a lock needs no write access.
   func withLock<Result: Sendable>(
-    on file: String, _ body: @escaping @Sendable () async throws -> Result
+    on file: String, isShared: Bool, _ body: @escaping @Sendable () async throws -> Result
   ) async throws -> Result
 
   /// The domain and generation of the cluster that stores this location; nil for a local folder. The location need not

@@ -58,8 +58,7 @@ package struct BackupStore: Sendable {
   /// Opens the store at a location, or creates one if the location is empty.
   package static func openOrCreate(at place: any BackupLocation) async throws -> BackupStore {
     if let store = try await Self.openIfPresent(place) { return store }
-    // Ignore `lost+found`, which a newly formatted disk contains.
-    guard try await place.list("")?.allSatisfy({ $0 == "lost+found" }) ?? true else {
+    guard try await place.list("")?.allSatisfy(ForeignFiles.isCreatedBySystem) ?? true else {
       // Another program may have just created the store.
       if let store = try await Self.openIfPresent(place) { return store }
       throw BlocktreeError(
@@ -98,7 +97,19 @@ package struct BackupStore: Sendable {
   /// Runs `body` under the store's lock. Fails at once if another program has the lock.
   package func withLock<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result
   {
-    try await self.location.withLock(on: Self.markerFileName, body)
+    try await self.location.withLock(on: Self.markerFileName, isShared: false, body)
+  }
+
+  /// Like ``withLock(_:)``, but also works if the location can only be read. Then `body` must not change the store.
+  package func withLockEvenIfReadOnly<Result: Sendable>(
+    _ body: @escaping @Sendable (_ isReadOnly: Bool) async throws -> Result
+  ) async throws -> Result {
+    do {
+      return try await self.withLock { try await body(false) }
+    } catch let error as BlocktreeError where error.isWriteProtection {
+      // The refusal can also come from `body`, if only the folders are protected.
+      return try await self.location.withLock(on: Self.markerFileName, isShared: true) { try await body(true) }
+    }
   }
 
   // MARK: Backups
@@ -107,12 +118,14 @@ package struct BackupStore: Sendable {
   package func listBackups() async throws -> [BackupEntry] {
     var entries: [BackupEntry] = []
     for name in try await self.location.list("") ?? [] where name.hasSuffix(Self.suffix) {
+      if ForeignFiles.isCreatedBySystem(name) { continue }
       let id = String(name.dropLast(Self.suffix.count))
       do {
         // Skip a backup that was removed since the names were read.
         guard let backup = try await self.backup(id) else { continue }
         entries.append(BackupEntry(id: id, backup: .success(backup)))
       } catch let error as BlocktreeError where error.reason == .backupDamaged {
+        if await ForeignFiles.isForeign(name, at: self.location) { continue }
         entries.append(BackupEntry(id: id, backup: .failure(error)))
       }
     }
@@ -181,11 +194,18 @@ package struct BackupStore: Sendable {
 
   // MARK: Pieces
 
+  /// The paths of the folders with pieces. Their names are two hexadecimal digits.
+  private func pieceFolders() async throws -> [String] {
+    let names = try await self.location.list(StoredBackup.piecesFolder) ?? []
+    return names.filter { $0.utf8.count == 2 && $0.allSatisfy(\.isHexDigit) }
+      .map { "\(StoredBackup.piecesFolder)/\($0)" }
+  }
+
   /// All stored pieces, whether or not a backup uses them.
   private func pieces() async throws -> [Digest32] {
     var digests: [Digest32] = []
-    for folder in try await self.location.list(StoredBackup.piecesFolder) ?? [] {
-      for name in try await self.location.list("\(StoredBackup.piecesFolder)/\(folder)") ?? [] {
+    for folder in try await self.pieceFolders() {
+      for name in try await self.location.list(folder) ?? [] {
         if let digest = Digest32(hexadecimal: name) { digests.append(digest) }
       }
     }
@@ -296,8 +316,7 @@ package struct BackupStore: Sendable {
       }
     }
     if !removal.obstacles.isEmpty { return removal }
-    for folder in try await self.location.list(StoredBackup.piecesFolder) ?? [] {
-      let folder = "\(StoredBackup.piecesFolder)/\(folder)"
+    for folder in try await self.pieceFolders() {
       try await self.location.removePartialFiles(in: folder)
       for name in try await self.location.list(folder) ?? [] {
         guard let digest = Digest32(hexadecimal: name), !needed.contains(digest) else { continue }
@@ -325,7 +344,11 @@ package struct BackupStore: Sendable {
 
   /// Reads each piece of each backup once, and moves damaged ones away. If the cluster still has their data, the next
   /// backup writes them again, which repairs all backups that need them. Call this inside ``withLock(_:)``.
-  package func checkAndQuarantine(progress: (@Sendable (UInt64) -> Void)? = nil) async throws -> Damage {
+  ///
+  /// - Parameter isReadOnly: whether to leave damaged pieces in place.
+  package func checkAndQuarantine(
+    isReadOnly: Bool = false, progress: (@Sendable (UInt64) -> Void)? = nil
+  ) async throws -> Damage {
     var damage = Damage()
     var known: [Digest32: Bool] = [:]
     var byteCount: UInt64 = 0
@@ -340,7 +363,7 @@ package struct BackupStore: Sendable {
           isWhole = isWhole && found
           return
         }
-        let isSound = try await self.verifyOrQuarantine(piece)
+        let isSound = try await isReadOnly ? self.isIntact(piece) : self.verifyOrQuarantine(piece)
         known[piece.digest] = isSound
         byteCount += UInt64(piece.byteCount)
         progress?(byteCount)
@@ -369,6 +392,15 @@ package struct BackupStore: Sendable {
     return damage
   }
 
+  private func isIntact(_ piece: BackupPiece) async throws -> Bool {
+    do {
+      _ = try await self.readVerifiedBytes(piece)
+      return true
+    } catch let error as BlocktreeError where error.code == .dataLoss || error.isDiskReadError {
+      return false
+    }
+  }
+
   /// Returns whether a piece is complete and unchanged. Moves a damaged piece away. Throws if the location itself
   /// cannot be read, for example because its disk is not connected: that is not damage.
   private func verifyOrQuarantine(_ piece: BackupPiece) async throws -> Bool {
@@ -395,6 +427,11 @@ package struct BackupStore: Sendable {
 }
 
 extension BlocktreeError {
+  /// Whether a location refuses access: a domain by its permissions, or a local disk with EPERM, EACCES or EROFS.
+  fileprivate var isWriteProtection: Bool {
+    self.reason == .permissionDenied || self.reason == .localFile && ["1", "13", "30"].contains(self.metadata["errno"])
+  }
+
   /// Whether a local disk failed to return written data: EIO, EBADMSG or EUCLEAN.
   var isDiskReadError: Bool {
     self.reason == .localFile && ["5", "74", "117"].contains(self.metadata["errno"])

@@ -90,11 +90,13 @@ package struct DomainBackupLocation: BackupLocation {
   package func removePartialFiles(in folder: String) {}
 
   package func withLock<Result: Sendable>(
-    on file: String, _ body: @escaping @Sendable () async throws -> Result
+    on file: String, isShared: Bool, _ body: @escaping @Sendable () async throws -> Result
   ) async throws -> Result {
     // Use other connections than the backup: on a slow network, its data would delay the calls that hold the lock.
     try await withClient(self.client.profile, configuration: self.client.core.configuration) { client in
-      try await client.withLockedFile(self.path(file), .exclusive, patience: .zero) { _ in try await body() }
+      try await client.withLockedFile(self.path(file), isShared ? .shared : .exclusive, patience: .zero) { _ in
+        try await body()
+      }
     }
   }
 

@@ -171,13 +171,13 @@ package final class LocalBackupLocation: BackupLocation {
   }
 
   package func withLock<Result: Sendable>(
-    on file: String, _ body: @escaping @Sendable () async throws -> Result
+    on file: String, isShared: Bool, _ body: @escaping @Sendable () async throws -> Result
   ) async throws -> Result {
     let path = self.path(file)
     let descriptor = try await LocalFile.onThread {
       // Open for writing, because some network filesystems require that for exclusive locks.
-      let descriptor = try LocalFile.open(path, O_RDWR)
-      guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
+      let descriptor = try LocalFile.open(path, isShared ? O_RDONLY : O_RDWR)
+      guard flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 else {
         let number = errno
         LocalFile.close(descriptor)
         throw number == EWOULDBLOCK

@@ -54,6 +54,9 @@ public struct BackupSummary: Hashable, Sendable {
   public let nanoseconds: Int64
   /// The process that made the backup.
   public let process: String
+  /// Whether that process could not catch up with a leader, so that the backup may lack acknowledged changes. Processes
+  /// of earlier releases do not report this.
+  public let mayBeStale: Bool
   public let recordCount: UInt64
   /// Groups of up to 64 sectors or tree nodes of one file.
   public let groupCount: UInt64
@@ -80,6 +83,7 @@ public struct BackupSummary: Hashable, Sendable {
     self.term = header.term
     self.nanoseconds = header.timeNs
     self.process = header.process
+    self.mayBeStale = header.mayBeStale
     self.recordCount = trailer.recordCount
     self.groupCount = trailer.groupCount
     self.certificateCount = trailer.certificateCount

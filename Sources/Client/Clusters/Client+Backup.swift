@@ -11,8 +11,7 @@ extension ClusterClient {
   /// that is reached sends the data.
   ///
   /// The backup has every change that was acknowledged before the call, unless that process cannot catch up with a
-  /// leader within 5 seconds. Then the process logs a warning and sends the data that it has, which may lack recent
-  /// changes.
+  /// leader within 5 seconds. Then the process sends the data that it has, and ``BackupSummary/mayBeStale`` is true.
   ///
   /// The data goes to a temporary file with mode 0600, which gets its final name once the data is durable. An
   /// interrupted transfer leaves no file, and is not retried. Encrypted data stays encrypted. The backup contains no

@@ -106,7 +106,9 @@ package struct BackupChoice: Sendable {
   package var earliest: Timestamp? { self.backups.map(\.time).min() }
 
   /// The backup to use for a cluster; nil if all of its backups are newer than the limit.
-  package func backup(of generation: UInt64) -> ReadableBackup? { self.backups(of: generation).last }
+  package func backup(of generation: UInt64) -> ReadableBackup? {
+    BackupCoverage.withoutOutdated(self.backups(of: generation)) { BackupCoverage($0.summary) }.last
+  }
 
   private func backups(of generation: UInt64) -> [ReadableBackup] {
     self.backups.filter { backup in backup.generation == generation && self.limit.map { backup.time <= $0 } ?? true }

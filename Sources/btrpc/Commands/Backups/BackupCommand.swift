@@ -58,6 +58,7 @@ package struct BackupCreate: ClientCommand {
     var records: UInt64
     var bytes: UInt64
     var newBytes: UInt64
+    var mayBeStale: Bool
     /// The ids of files that lack data, because no process had it any more; nil if the backup is whole.
     var damagedFiles: [String]?
   }
@@ -83,11 +84,12 @@ package struct BackupCreate: ClientCommand {
     }
     progress.finish()
     let summary = made.summary
+    defer { StaleBackupReport.printWarning(made.id, summary) }
     if self.options.json {
       return try JSONOutput.print(
         Report(
           id: made.id, records: summary.recordCount, bytes: summary.itemByteCount, newBytes: made.newByteCount,
-          damagedFiles: DamagedFilesReport.ids(summary)))
+          mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary)))
     }
     try CommandOutput.printLine(
       Terminal.escaped(
@@ -140,6 +142,7 @@ package struct BackupList: AsyncParsableCommand {
     var time: String?
     var records: UInt64?
     var bytes: UInt64?
+    var mayBeStale: Bool?
     /// When the last trial tried to restore this backup; nil if that trial used another backup.
     var restored: String?
     var problem: String?
@@ -158,7 +161,7 @@ package struct BackupList: AsyncParsableCommand {
       return ListedBackup(
         id: id, isReadable: summary != nil, domain: summary?.domain, generation: summary?.generation,
         process: summary?.process, time: summary.map { "\(Timestamp(nanoseconds: $0.nanoseconds))" },
-        records: summary?.recordCount, bytes: summary?.itemByteCount,
+        records: summary?.recordCount, bytes: summary?.itemByteCount, mayBeStale: summary?.mayBeStale,
         restored: trial.map { "\(Timestamp(seconds: $0.time, fraction: 0))" }, problem: trial?.problem,
         damagedFiles: summary.flatMap(DamagedFilesReport.ids))
     }
@@ -189,7 +192,8 @@ package struct BackupList: AsyncParsableCommand {
     if !report.isReadable { return "damaged" }
     let result = report.problem ?? report.restored.map { "restored \($0.prefix(10))" }
     let loss = report.damagedFiles.map { "lacks data of \(Diagnosis.list($0))" }
-    return [result, loss].compactMap(\.self).joined(separator: "; ")
+    let staleness = report.mayBeStale == true ? StaleBackupReport.label : nil
+    return [result, staleness, loss].compactMap(\.self).joined(separator: "; ")
   }
 }
 
@@ -204,7 +208,7 @@ package struct BackupVerify: AsyncParsableCommand {
       needs to run.
 
       Damaged pieces are set aside, so that the next backup stores them again if the cluster still has them. That \
-      repairs all backups that need these pieces.
+      repairs all backups that need these pieces. On a read-only target, damage is only reported.
 
       Exit status: 0 when all is well, 1 when something is damaged.
       """)
@@ -231,6 +235,10 @@ package struct BackupVerify: AsyncParsableCommand {
     var problem: String?
     var damagedBackups: [String]
     var damagedPieces: [String]
+    /// Whether the restored backup may lack acknowledged changes.
+    var mayBeStale: Bool
+    /// All backups that may lack acknowledged changes.
+    var staleBackups: [String]
   }
 
   /// Records the result of the trial in the matching plans of the profile, too, for `btrpc doctor`.
@@ -249,12 +257,13 @@ package struct BackupVerify: AsyncParsableCommand {
     let progress = Progress("verify", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
-    let (summary, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
-      try await store.withLock {
+    let (summary, stale, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
+      try await store.withLockEvenIfReadOnly { isReadOnly in
         let (id, backup) = try await Self.chooseBackup(wanted, in: store)
-        return (
-          backup.summary, try await store.verifyAndTestRestore(id, backup, in: temporary, progress: note)
-        )
+        let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
+        let result = try await store.verifyAndTestRestore(
+          id, backup, in: temporary, isReadOnly: isReadOnly, progress: note)
+        return (backup.summary, stale, result)
       }
     }
     progress.finish()
@@ -262,7 +271,7 @@ package struct BackupVerify: AsyncParsableCommand {
     let report = Report(
       restored: trialResult.id, isWell: trialResult.problem == nil, problem: trialResult.problem,
       damagedBackups: damage.backups,
-      damagedPieces: damage.pieces)
+      damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale)
     if self.options.json {
       try JSONOutput.print(report)
     } else if let problem = report.problem {
@@ -271,6 +280,10 @@ package struct BackupVerify: AsyncParsableCommand {
       try CommandOutput.printLine(
         Terminal.escaped(
           "all backups are complete; \(report.restored) was restored, and \(DamagedFilesReport.trialResult(summary))"))
+    }
+    if !self.options.json, !stale.isEmpty {
+      try CommandOutput.printLine(
+        Terminal.escaped("warning: \(Diagnosis.list(stale)) \(StaleBackupReport.label), and may lack recent changes"))
     }
     if !report.isWell { throw ExitCode.failure }
   }
@@ -282,8 +295,10 @@ package struct BackupVerify: AsyncParsableCommand {
       }
       return (id, backup)
     }
-    for entry in try await store.listBackups().reversed() {
-      if let backup = try? entry.backup.get() { return (entry.id, backup) }
+    if let last = try await store.readableBackups().last?.backup.summary,
+      let best = BackupStore.mostRecent(of: try await store.backups(of: last.domain, generation: last.generation))
+    {
+      return best
     }
     throw CommandFailure("\(store.location.storePath) has no readable backup")
   }
@@ -319,6 +334,7 @@ package struct BackupExport: AsyncParsableCommand {
     let id = try await self.target.withStore(self.options) { store in
       let (id, backup) = try await BackupVerify.chooseBackup(wanted, in: store)
       _ = try await store.export(backup, toFile: file)
+      StaleBackupReport.printWarning(id, backup.summary)
       return id
     }
     if file != "-" { try CommandOutput.printLine(Terminal.escaped("wrote \(id) to \(file)")) }

@@ -14,6 +14,7 @@ struct BackupFileList: Sendable {
   func printFiles() async throws {
     let rows = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
       let tree = try self.reading.tree(keys, backups)
+      defer { StaleBackupReport.printWarnings(tree) }
       return try await withErrorPath(self.path.text) {
         try await self.rows(BackupDownloadSource(tree: tree, domain: keys.domain))
       }
@@ -74,6 +75,7 @@ struct BackupFileList: Sendable {
     guard !found.isEmpty || isDamaged else {
       throw CommandFailure("\(self.path): no backup contains this file, or you have no key for it")
     }
+    for (backup, _) in found { StaleBackupReport.printWarning(backup.id, backup.summary) }
     if self.options.json {
       try JSONOutput.print(
         found.map { backup, info in

@@ -60,6 +60,7 @@ package struct BackupGet: AsyncParsableCommand {
     let destination = self.paths.count == 1 ? "." : self.paths.last ?? "."
     let hasFailed = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
       let source = BackupDownloadSource(tree: try self.reading.tree(keys, backups), domain: keys.domain)
+      defer { StaleBackupReport.printWarnings(source.tree) }
       guard destination == "-" else { return try await self.copy(sources, to: destination, source) }
       for path in sources {
         try await withErrorPath(path.text) {

@@ -42,14 +42,23 @@ struct BackupTrialResult: Codable, Sendable {
 }
 
 extension BackupStore {
+  typealias NamedBackup = (id: String, backup: StoredBackup)
+
+  /// The readable backups of all clusters, oldest first.
+  func readableBackups() async throws -> [NamedBackup] {
+    try await self.listBackups().compactMap { entry in (try? entry.backup.get()).map { (entry.id, $0) } }
+  }
+
   /// The readable backups of one cluster, oldest first.
-  func backups(of domain: String, generation: UInt64) async throws -> [(id: String, backup: StoredBackup)] {
-    try await self.listBackups().compactMap { entry in
-      guard case .success(let backup) = entry.backup, backup.summary.domain == domain,
-        backup.summary.generation == generation
-      else { return nil }
-      return (entry.id, backup)
+  func backups(of domain: String, generation: UInt64) async throws -> [NamedBackup] {
+    try await self.readableBackups().filter {
+      $0.backup.summary.domain == domain && $0.backup.summary.generation == generation
     }
+  }
+
+  /// The backup with the most recent data, given those of one cluster, oldest first.
+  static func mostRecent(of backups: [NamedBackup]) -> NamedBackup? {
+    BackupCoverage.withoutOutdated(backups) { BackupCoverage($0.backup.summary) }.last
   }
 
   /// Removes the backups that the rule does not keep; see
@@ -64,9 +73,12 @@ extension BackupStore {
     let backups = try await self.listBackups().compactMap { entry -> RetentionCandidate? in
       // Skip unreadable backups: their cluster and time are unknown, so the user must decide.
       guard let summary = try? entry.backup.get().summary else { return nil }
-      return RetentionCandidate(
+      var candidate = RetentionCandidate(
         id: entry.id, cluster: BackedUpCluster(domain: summary.domain, generation: summary.generation),
         madeAt: summary.nanoseconds, now: now)
+      candidate.coverage = BackupCoverage(summary)
+      candidate.lacksData = !summary.damagedFiles.isEmpty
+      return candidate
     }
     let removed = retention.backupsToRemove(from: backups, of: cluster, sparing: newBackupID)
     if dryRun { return (removed, RemovalResult()) }
@@ -74,10 +86,13 @@ extension BackupStore {
   }
 
   /// Checks all stored data, and restores one backup as a trial. Call it within ``withLock(_:)``.
+  ///
+  /// - Parameter isReadOnly: whether to leave damaged pieces in place, and the result unrecorded.
   func verifyAndTestRestore(
-    _ id: String, _ backup: StoredBackup, in directory: String?, progress: (@Sendable (UInt64) -> Void)? = nil
+    _ id: String, _ backup: StoredBackup, in directory: String?, isReadOnly: Bool = false,
+    progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> (proof: BackupTrialResult, damage: Damage) {
-    let damage = try await self.checkAndQuarantine(progress: progress)
+    let damage = try await self.checkAndQuarantine(isReadOnly: isReadOnly, progress: progress)
     var problem: String?
     if !damage.backups.contains(id) {
       do {
@@ -98,7 +113,7 @@ extension BackupStore {
     let trialResult = BackupTrialResult(
       domain: backup.summary.domain, generation: backup.summary.generation, id: id, time: Timestamp.now.seconds,
       problem: problem)
-    try await trialResult.write(to: self)
+    if !isReadOnly { try await trialResult.write(to: self) }
     return (trialResult, damage)
   }
 }
@@ -114,25 +129,27 @@ struct BackupPlanRun: Sendable {
   /// - Returns: the target's state, to be stored in the plan.
   func run(_ client: Client, _ store: BackupStore) async throws -> BackupPlan.LastResults {
     let cluster = if let path = self.plan.path { try await client.cluster(serving: path) } else { client.cluster }
-    let (domain, generation) = (client.profile.domain, try await cluster.status().generation)
+    let status = try await cluster.status()
+    let (domain, generation) = (client.profile.domain, status.generation)
     let owner = BackedUpCluster(domain: domain, generation: generation)
     return try await store.withLock {
       var backups = try await store.backups(of: domain, generation: generation)
       var trialResult = try await BackupTrialResult.read(store, of: domain, generation: generation)
       // The next backup repairs damaged data if the cluster still has it. Since it may not, try this only once a day.
       let isDamaged = trialResult?.problem != nil && BackupPlan.isDue(.day, last: trialResult?.time, now: self.now)
-      if isDamaged
-        || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(backups.last?.backup), now: self.now)
-      {
+      // A possibly stale backup counts only as long as no better one can be made.
+      let last = status.hasLeader ? Self.lastCurrent(of: backups) : backups.last?.backup
+      if isDamaged || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(last), now: self.now) {
         let made = try await self.add(to: store, cluster, owner)
         self.report("made \(made.id): \(Format.size(made.newByteCount))B new")
+        if let warning = StaleBackupReport.warning(made.id, made.summary) { self.report("warning: \(warning)") }
         for line in try await DamagedFilesReport.lines(made.summary, client) { self.report(line) }
         let (removed, removal) = try await store.prune(self.plan.keep, of: owner, sparing: made.id)
         if !removed.isEmpty { self.report("removed \(removed.joined(separator: ", "))") }
         if !removal.obstacles.isEmpty { self.report(BackupText.damagedBackupWarning(removal.obstacles)) }
         backups = try await store.backups(of: domain, generation: generation)
       }
-      if let (id, backup) = backups.last,
+      if let (id, backup) = BackupStore.mostRecent(of: backups),
         isDamaged || BackupPlan.isDue(self.plan.trialEvery, last: trialResult?.time, now: self.now)
       {
         trialResult = try await store.verifyAndTestRestore(id, backup, in: self.plan.temporary).proof
@@ -142,10 +159,15 @@ struct BackupPlanRun: Sendable {
       }
       var memory = BackupPlan.LastResults()
       memory.generation = generation
-      memory.lastBackup = Self.secondsSince1970(backups.last?.backup)
+      memory.lastBackup = Self.secondsSince1970(Self.lastCurrent(of: backups))
+      memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
       (memory.lastTrial, memory.trialProblem) = (trialResult?.time, trialResult?.problem)
       return memory
     }
+  }
+
+  private static func lastCurrent(of backups: [BackupStore.NamedBackup]) -> StoredBackup? {
+    backups.last { !$0.backup.summary.mayBeStale }?.backup
   }
 
   private static func secondsSince1970(_ backup: StoredBackup?) -> Int64? {

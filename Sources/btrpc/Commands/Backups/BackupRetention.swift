@@ -92,6 +92,9 @@ package struct RetentionCandidate: Sendable {
   package var id: String
   package var cluster: BackedUpCluster
   package var time: Timestamp
+  package var coverage: BackupCoverage = BackupCoverage(term: 0, index: 0, mayBeStale: false)
+  /// Whether the backup lacks data that no process had any more.
+  package var lacksData: Bool = false
 
   package init(id: String, cluster: BackedUpCluster, time: Timestamp) {
     self.id = id
@@ -118,9 +121,22 @@ extension BackupRetention {
   ) -> [String] {
     Dictionary(grouping: backups) { $0.cluster }.flatMap { owner, backups -> [String] in
       if let cluster, owner != cluster { return [] }
-      let kept = self.indicesToKeep(backups.map(\.time))
-      return backups.indices.filter { !kept.contains($0) && backups[$0].id != newBackupID }.map { backups[$0].id }
+      let kept = self.idsToKeep(backups.sorted { $0.time < $1.time })
+      return backups.map(\.id).filter { !kept.contains($0) && $0 != newBackupID }
     }.sorted()
+  }
+
+  /// Applies the rule to one cluster's backups, oldest first, so that no backup displaces a better one.
+  private func idsToKeep(_ backups: [RetentionCandidate]) -> Set<String> {
+    let current = backups.filter { !$0.coverage.mayBeStale }
+    var kept: Set<String> = []
+    for series in [backups, current, BackupCoverage.withoutOutdated(backups, coverage: \.coverage)] {
+      kept.formUnion(self.indicesToKeep(series.map(\.time)).map { series[$0].id })
+    }
+    // Processes of earlier releases do not mark their stale backups.
+    if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }
+    if let whole = current.last(where: { !$0.lacksData }) { kept.insert(whole.id) }
+    return kept
   }
 }
 

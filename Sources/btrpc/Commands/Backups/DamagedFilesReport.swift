@@ -14,7 +14,11 @@ enum DamagedFilesReport {
 
   /// The end of a sentence about a successful trial.
   static func trialResult(_ backup: BackupSummary) -> String {
-    self.summary(backup).map { "only \($0) is missing, which no process had any more" } ?? "nothing is missing"
+    guard let loss = self.summary(backup) else {
+      return backup.mayBeStale ? "it may lack recent changes" : "nothing is missing"
+    }
+    let missing = "\(loss) is missing, which no process had any more"
+    return backup.mayBeStale ? "it may lack recent changes; \(missing)" : "only \(missing)"
   }
 
   /// A warning, and a line for each file with its path. Empty if the backup is whole.

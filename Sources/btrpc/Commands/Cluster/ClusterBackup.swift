@@ -60,6 +60,7 @@ package struct ClusterBackup: ClientCommand {
     if !self.quiet, !self.options.json {
       CommandOutput.printError(Terminal.escaped("btrpc: \(Self.restoreAdvice(summary))"))
     }
+    StaleBackupReport.printWarning("the backup", summary)
     if !self.options.json { try await DamagedFilesReport.printWarning(summary, client) }
   }
 }
@@ -104,12 +105,14 @@ private struct BackupReport: Encodable {
   var groups: UInt64
   var certificates: UInt64
   var bytes: UInt64
+  var mayBeStale: Bool
   /// The ids of files that lack data, because no process had it any more; nil if the backup is whole.
   var damagedFiles: [String]?
   private let loss: String?
 
   private enum CodingKeys: String, CodingKey {
     case domain, generation, process, time, index, term, sectorSize, records, groups, certificates, bytes, damagedFiles
+    case mayBeStale
   }
 
   init(_ summary: BackupSummary) {
@@ -126,6 +129,7 @@ private struct BackupReport: Encodable {
     self.certificates = summary.certificateCount
     self.bytes = summary.itemByteCount
     self.damagedFiles = DamagedFilesReport.ids(summary)
+    self.mayBeStale = summary.mayBeStale
     self.loss = DamagedFilesReport.summary(summary)
   }
 
@@ -137,6 +141,7 @@ private struct BackupReport: Encodable {
       ["made:", "\(self.time) by \(self.process)"],
       ["holds:", "\(self.records) records, \(Format.size(self.bytes))B"],
     ]
+    if self.mayBeStale { rows.append(["warning:", "it \(StaleBackupReport.label), and may lack recent changes"]) }
     if let loss { rows.append(["lacks:", loss]) }
     for line in Format.table(rows.map { $0.map(Terminal.escaped) }) { try CommandOutput.printLine(line) }
   }

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Recognizes files that people and other programs put beside backups. A store neither reports nor removes them.
+enum ForeignFiles {
+  private static let systemNames: Set<String> = [
+    "lost+found", ".DS_Store", ".Spotlight-V100", ".Trashes", ".fseventsd", "System Volume Information",
+    "$RECYCLE.BIN", "Thumbs.db", "desktop.ini",
+  ]
+
+  /// Whether operating systems create this name by themselves, on a new disk or beside other files.
+  static func isCreatedBySystem(_ name: String) -> Bool {
+    name.utf8.starts(with: "._".utf8) || self.systemNames.contains(name)
+  }
+
+  /// Whether a file that is not a valid stored backup never was one. A damaged backup still has the name that the store
+  /// gave it, or the beginning of its format.
+  static func isForeign(_ name: String, at location: any BackupLocation) async -> Bool {
+    let shape = String(name.prefix(20).map { $0.isNumber ? "0" : $0 })
+    if shape == "0000-00-00T00-00-00Z" { return false }
+    // A complete backup file needs no pieces.
+    let complete = BackupFormat.beginning()
+    guard let start = try? await location.read(name, at: 0, count: complete.count) else { return false }
+    return start == complete || !start.starts(with: BackupFormat.magic)
+  }
+}
