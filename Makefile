@@ -55,6 +55,7 @@ test: ## Runs all tests, interoperability included; or those that FILTER names.
 	@scripts/install-program openssh-server sshd
 	@scripts/install-conda grpcurl
 	scripts/swift build --build-tests
+	scripts/check-no-defects .build/release/btnode .build/release/btrpc
 	scripts/test $(if $(FILTER),'$(FILTER)')
 	$(if $(FILTER),,scripts/test-simulation)
 
@@ -177,6 +178,7 @@ bench-table: ## Joins what bench-cluster, bench-messages and bench have measured
 
 # The number of simulated worlds, and the seed of the first one.
 simulate-raft: SEEDS ?= 500
+simulate-defects: SEEDS ?= 1000
 simulate simulate-cluster: SEEDS ?= 20
 FROM ?= 1
 # How many simulated domains run at once.
@@ -202,6 +204,17 @@ simulate: ## Lets people work in a domain of simulated machines with faults: SEE
 	$(build-simulated) btrpc
 	$(build-simulated) simulate-domain
 	$(if $(FAST),.build/optimized,.build)/release/simulate-domain --jobs $(JOBS) --seeds $(SEEDS) --from $(FROM)
+
+.PHONY: simulate-defects
+simulate-defects: $(simulated-system)
+simulate-defects: build-defective = BLOCKTREE_WITH_DEFECTS=1 scripts/swift build --scratch-path .build/defects --product
+simulate-defects: ## Builds programs with deliberate bugs into .build/defects, and checks that simulated domains detect each.
+	@scripts/can-simulate
+	@scripts/install-packages $(BUILD_PACKAGES)
+	$(build-defective) btnode
+	$(build-defective) btrpc
+	$(build-defective) simulate-domain
+	.build/defects/release/simulate-domain --defects --jobs $(JOBS) --seeds $(SEEDS) --from $(FROM)
 
 # Names of files in Tests/simulate-system/scenarios, without `.steps`. Empty for all.
 SCENARIO ?=

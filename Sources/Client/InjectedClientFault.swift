@@ -2,8 +2,8 @@
 
 private import Glibc
 
-/// Deliberate bugs in the client, which test whether simulated domains detect them. Only test builds have them. The
-/// environment variable `BLOCKTREE_INJECTED_FAULT` enables one by its name.
+/// Deliberate bugs in the client, which test whether simulated domains detect them. Only the programs of
+/// `make simulate-defects` have them. The environment variable `BLOCKTREE_INJECTED_FAULT` enables one by its name.
 package enum InjectedClientFault: String, CaseIterable, Hashable, Sendable {
   /// The client retries changes without an operation id, so the process applies them again.
   case repeatWithoutOperationIDs

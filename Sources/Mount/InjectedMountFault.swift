@@ -2,8 +2,8 @@
 
 private import Glibc
 
-/// Deliberate bugs in a mounted tree, which test whether simulated domains detect them. Only test builds have them. The
-/// environment variable `BLOCKTREE_INJECTED_FAULT` enables one by its name.
+/// Deliberate bugs in a mounted tree, which test whether simulated domains detect them. Only the programs of
+/// `make simulate-defects` have them. The environment variable `BLOCKTREE_INJECTED_FAULT` enables one by its name.
 package enum InjectedMountFault: String, CaseIterable, Hashable, Sendable {
   /// Two writes with a gap between them are stored without the gap.
   case mergeDistantWrites

@@ -2,8 +2,8 @@
 
 private import Glibc
 
-/// Deliberate faults of the store, which simulated domains must detect. Only programs that were built for tests read
-/// their names from the environment variable `BLOCKTREE_INJECTED_FAULT`.
+/// Deliberate faults of the store, which simulated domains must detect. Only the programs of `make simulate-defects`
+/// read their names from the environment variable `BLOCKTREE_INJECTED_FAULT`.
 package enum InjectedStoreFault: String, CaseIterable, Hashable, Sendable {
   /// A fault of an earlier version: a log entry that replaced another one was applied before its blocks were written.
   case applyReplacedEntriesEarly

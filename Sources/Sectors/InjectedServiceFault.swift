@@ -6,7 +6,7 @@ internal import Raft
 /// Deliberate faults above the consensus, enabled one at a time. Simulated domains must detect each.
 ///
 /// The environment variable `BLOCKTREE_INJECTED_FAULT` names one of these, an `InjectedFault` of the consensus, or a
-/// fault of the store, the client or the mount. Only programs that were built for tests read it.
+/// fault of the store, the client or the mount. Only the programs of `make simulate-defects` read it.
 package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   // Faults in reads and commits
   case readWithoutConfirmation, readAsStaleFollower, ignoreOperationIDs, ignoreExpectedVersions, replaceNewFiles

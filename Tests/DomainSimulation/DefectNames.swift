@@ -6,7 +6,7 @@ import Raft
 import SectorStore
 import Sectors
 
-/// The deliberate bugs that test builds can have. Simulated worlds must detect each of them.
+/// The deliberate bugs in the programs of `make simulate-defects`. Simulated worlds must detect each of them.
 package enum DefectNames {
   /// The environment variable that enables one of them.
   package static let variable = "BLOCKTREE_INJECTED_FAULT"

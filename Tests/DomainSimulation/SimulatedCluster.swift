@@ -33,7 +33,7 @@ final class SimulatedCluster: Sendable {
   /// - Parameters:
   ///   - program: the path of `btnode`.
   ///   - clientProgram: the path of `btrpc`.
-  ///   - defect: what is wrong with the processes on purpose, if they were built for tests.
+  ///   - defect: what is wrong with the processes on purpose, if `make simulate-defects` has built them.
   init(_ program: String, _ clientProgram: String, defect: String?) async throws {
     (self.program, self.clientProgram) = (program, clientProgram)
     self.environment = defect.map { ["\(DefectNames.variable)=\($0)"] } ?? []

@@ -55,6 +55,12 @@ struct Options {
       default: throw SimulationError("unknown option \(option); see --help")
       }
     }
+    #if !INJECTED_FAULTS
+      if self.defect != nil || self.searchesDefects {
+        throw SimulationError(
+          "this build has no deliberate bugs; run 'make simulate-defects', which builds them into .build/defects")
+      }
+    #endif
   }
 
   private static func value(_ option: String, _ value: String?) throws -> String {

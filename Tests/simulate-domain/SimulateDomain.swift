@@ -17,6 +17,7 @@ struct SimulateDomain {
                     --jobs COUNT                   how many worlds run at once (1)
                     --defect NAME                  enables a deliberate bug: see InjectedServiceFault
                     --defects                      tests that worlds detect each of these bugs
+                                                   (both only in the build of 'make simulate-defects')
                     --btnode PATH                  the program of the processes (next to this one)
                     --btrpc PATH                   the program that people use (next to this one)
                     --system DIRECTORY             simulate-system and its library (.build/simulated-system)
