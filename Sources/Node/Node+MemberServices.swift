@@ -40,7 +40,7 @@ extension Node {
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
-        cluster, upkeep: parts.scrub, release: Release.version, clock: { WallClock.milliseconds() },
+        cluster, upkeep: parts.scrub, release: Release.name, clock: { WallClock.milliseconds() },
         askFormatLevel: askFormatLevel
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }

@@ -19,7 +19,7 @@ struct BTNode: AsyncParsableCommand {
       domain, run 'btnode request' on its machine, have the credential issued with 'btrpc process add', and install it \
       with 'btnode join'.
       """,
-    version: "btnode \(Release.version)",
+    version: "btnode \(Release.name)",
     subcommands: [Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, Demo.self])
 
   /// Like ArgumentParser's own function, but prints a failure as one line with the exit status 1. The status for wrong

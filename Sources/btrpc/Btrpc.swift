@@ -29,7 +29,7 @@ package struct Btrpc: AsyncParsableCommand {
         btrpc grant /home/ann/photos /people/bob --key
         btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
       """,
-    version: "btrpc \(Release.version)",
+    version: "btrpc \(Release.name)",
     groupedSubcommands: [
       CommandGroup(
         name: "Files",

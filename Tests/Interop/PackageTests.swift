@@ -29,6 +29,8 @@ struct PackageTests {
       (cd package && md5sum --quiet --check DEBIAN/md5sums)
       for script in package/DEBIAN/{postinst,prerm,postrm}; do sh -n $script; done
       for name in btnode btrpc; do
+        commit=$(git -C '\(Installed.page("scripts").path())' rev-parse HEAD)
+        [ "$(package/usr/bin/$name --version)" = "$name \(Release.version)+${commit:0:12}" ]
         bash -n package/usr/share/bash-completion/completions/$name
         grep --quiet "#compdef $name" package/usr/share/zsh/vendor-completions/_$name
         grep --quiet "complete -c '$name'" package/usr/share/fish/vendor_completions.d/$name.fish

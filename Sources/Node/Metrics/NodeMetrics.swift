@@ -71,7 +71,7 @@ struct NodeMetrics: Sendable {
         "blocktree_build_info", .gauge, help: "Always 1; the labels describe the build.",
         [
           Sample(
-            [Label("build", build), Label("schema", "blocktree.v1"), Label("version", Release.version)], .integer(1))
+            [Label("build", build), Label("schema", "blocktree.v1"), Label("version", Release.name)], .integer(1))
         ]),
       MetricFamily(
         "blocktree_node_info", .gauge, help: "Always 1; the labels identify this process.",

@@ -32,7 +32,7 @@ extension Node {
     // Each key must be unique. The process's own values override those of the environment.
     var about = settings.attributes
     about["service.name"] = settings.service
-    about["service.version"] = Release.version
+    about["service.version"] = Release.name
     about["service.instance.id"] = "\(process.path)"
     about["blocktree.domain"] = "\(process.domain)"
     await TraceExport(

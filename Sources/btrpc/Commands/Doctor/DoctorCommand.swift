@@ -38,7 +38,7 @@ package struct DoctorCommand: AsyncParsableCommand {
       return try self.finish(Diagnosis(error), domain: nil, [])
     }
     guard let start = self.path ?? RemotePath(argument: "/") else { return }
-    var facts = DomainFacts(now: .now, release: Release.version, processes: [])
+    var facts = DomainFacts(now: .now, release: Release.name, processes: [])
     facts.profileDirectory = self.options.profileDirectory
     facts.isAnonymous = profile.path == nil
     facts.expiryReminder = profile.expiryReminder()
