@@ -143,7 +143,7 @@ struct TravellingSettingsTests {
     }
     func rule(_ filesystem: Filesystem) async throws -> UInt32? {
       let place = try await filesystem.resolvedPath(of: path("/site/f"), for: InProcessDomain.owner, follow: false)
-      return try await filesystem.trashRetentionSeconds(at: place)
+      return try await filesystem.trash.retentionSeconds(at: place)
     }
     try await DelegatedSite.with(before: { try await keep("/", 100, $0) }) { scene in
       let (root, site) = (scene.rootFilesystem, scene.siteFilesystem)

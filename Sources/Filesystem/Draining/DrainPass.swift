@@ -643,7 +643,6 @@ struct DrainPass: Sendable {
     attributes.version = version
     attributes.actingFor = nil
     let isSetByHand = source.setsModificationTime(ofContentAt: item.record.content.part.version)
-    attributes.explicitModificationTime = isSetByHand ? source.explicitModificationTime : 0
     attributes.explicitTimeContentVersion = isSetByHand ? content : .absent
     guard !source.readcaps.isEmpty else { return attributes }
     // Readcaps contain the file id, so they must be sealed again.

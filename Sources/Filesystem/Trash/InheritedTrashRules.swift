@@ -67,13 +67,7 @@ struct InheritedTrashRules: Sendable {
     rule: TrashRule?, record: InodeRecord
   ) {
     guard let record = try await self.filesystem.newestVersion(directory)?.record else { throw .notFound }
-    guard let key = directory.key else { throw .noKey(directory.fileID) }
-    let cipher = SectorCipher(key: key, contentID: record.content.part.stableContentID)
-    do {
-      return (try ExtendedAttributes(opening: record.attributes.part.extendedAttributes, with: cipher).trash, record)
-    } catch {
-      throw .dataLoss(record.fileID, .record)
-    }
+    return (try Trash.trashRule(of: directory, record), record)
   }
 }
 

@@ -23,7 +23,8 @@ struct Trash: Sendable {
       guard let record = try await self.filesystem.newestVersionOrStaleHome(directory)?.known.record else {
         throw .keyOutdated(directory.fileID)
       }
-      if let seconds = try Self.trashRule(of: directory, record)?.keptSeconds { return seconds }
+      let rule: TrashRule? = try Self.trashRule(of: directory, record)?.applying(to: record, in: self.filesystem.home)
+      if let seconds = rule?.keptSeconds { return seconds }
     }
     return nil
   }
@@ -31,7 +32,7 @@ struct Trash: Sendable {
   /// The trash rule of a directory; nil if it has none.
   ///
   /// - Throws: when the rule cannot be read, so that files are not deleted by mistake.
-  private static func trashRule(of directory: InodeState, _ record: InodeRecord) throws(FilesystemError) -> TrashRule? {
+  static func trashRule(of directory: InodeState, _ record: InodeRecord) throws(FilesystemError) -> TrashRule? {
     let sealed = record.attributes.part.extendedAttributes
     if sealed.isEmpty { return nil }
     guard let key = directory.key else { throw .noKey(directory.fileID) }

@@ -56,7 +56,7 @@ struct MovedSettings: Sendable {
   /// - Parameter name: count only the versions of this file; nil to count all items.
   mutating func countTrash(in directory: RemotePath, of name: String? = nil) async {
     let items: [TrashItem] = ((try? await self.client.trash(of: directory.text)) ?? []).compactMap(\.trash)
-    self.trashItemCount += items.count { name == nil || $0.originalName == name }
+    self.trashItemCount += items.count { name == nil || ($0.kind == .unknown ? $0.originalName : $0.versionOf) == name }
   }
 
   /// Prints the notes about the move of a file or tree.
