@@ -13,6 +13,8 @@ package protocol CommandLineFunctions: Sendable {
   func sentence(for error: any Error, about path: String?, isNew: Bool) -> String
   /// The library's error, if the program has wrapped it into its own.
   func cause(of error: any Error) -> any Error
+  /// Sentences about the parts of a restore that failed, or that the user may not expect.
+  func notes(on report: RestoreReport) -> [String]
   /// Makes invisible characters visible, so that one text cannot imitate another.
   func escapingInvisibles(_ text: String) -> String
   func size(_ byteCount: UInt64) -> String
@@ -23,6 +25,8 @@ package protocol CommandLineFunctions: Sendable {
   func move(_ path: String, to newPath: String, replaces: Bool, _ client: Client) async throws
   /// Copies a file or directory tree.
   func copy(_ path: String, to newPath: String, replaces: Bool, _ client: Client) async throws
+  /// Copies files from the trash to another cluster.
+  func trashCopier(_ client: Client) -> any TrashCopier
 
   /// Queries the state of all processes. Never fails: the result names the parts that could not be examined.
   func examine(_ client: Client) async -> DomainStatus

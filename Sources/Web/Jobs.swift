@@ -18,6 +18,8 @@ final class Jobs: Sendable {
     enum State: Hashable, Sendable {
       case running
       case done
+      /// With sentences that the user must see.
+      case doneWithNotes([String])
       /// With a sentence that gives the reason.
       case failed(String)
     }

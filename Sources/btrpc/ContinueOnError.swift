@@ -17,24 +17,11 @@ enum ContinueOnError {
       return true
     } catch let error as BlocktreeError {
       let failure = PathFailure(path: path.text, error: error)
-      guard self.affectsOneFile(error) else { throw failure }
+      guard error.affectsOneFile else { throw failure }
       if error.reason == .notFound { return true }
       CommandOutput.flushQuietly()
       CommandOutput.printError(ErrorText.line(for: failure))
       return false
     }
   }
-
-  /// Whether an error concerns only one file.
-  static func affectsOneFile(_ error: BlocktreeError) -> Bool {
-    switch error.code {
-    case .notFound, .permissionDenied, .failedPrecondition, .invalidArgument, .dataLoss: true
-    default: error.isNameTooLongForTrash
-    }
-  }
-}
-
-extension BlocktreeError {
-  /// Whether a file was not removed or replaced because the trash would need a longer name for it.
-  var isNameTooLongForTrash: Bool { self.reason == .limitReached && self.metadata["limit"] == "name in the trash" }
 }

@@ -39,6 +39,15 @@ package struct RemotePath: Hashable, Sendable, CustomStringConvertible {
     return path
   }
 
+  init(_ path: TreePath) { self.init(text: path.description) }
+
+  /// Another path of the same domain, which is a URI if this path is one.
+  func inSameForm(_ path: TreePath) -> RemotePath {
+    var root = self
+    while let parent = root.parent { root = parent }
+    return path.components.reduce(root) { $0.appending($1.description) }
+  }
+
   private init(text: String) {
     self.text = text
     self.endsWithSlash = false

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import EmbeddedClusters
 import Foundation
 import TestSupport
 import Testing
@@ -85,6 +86,94 @@ struct TrashCommandTests {
     #expect(try await self.items("/back").isEmpty)
   }
 
+  @Test("a tree that was removed name by name comes back, without earlier removals")
+  func tree() async throws {
+    try await self.owner.succeed(
+      """
+      btrpc mkdir -p /named/tree/sub
+      btrpc trash keep /named 1d
+      t=/named/tree
+      echo old | btrpc put - $t/old
+      btrpc rm $t/old
+      for file in a a sub/b; do echo $file | btrpc put - $t/$file; done
+      btrpc rm -d $t/a $t/sub/b $t/sub $t
+      btrpc trash restore $t 2> notes | grep 'and 3 items in it'
+      grep "still has 1 item .* $t/old" notes
+      (! btrpc trash restore $t)
+      test "$(btrpc ls $t | xargs) $(btrpc cat $t/sub/b) $(btrpc versions $t/a --show last)" = 'a sub sub/b a'
+      btrpc rm $t/a $t/sub/b
+      btrpc trash restore $t | grep 'restored 2 items'
+      btrpc trash restore $t --since 1h | grep 'restored 1 item'
+      """)
+  }
+
+  @Test("versions are told from removed files")
+  func kinds() async throws {
+    try await self.owner.succeed(
+      """
+      btrpc mkdir -p /kinds/desk
+      btrpc trash keep /kinds 1d
+      f=/kinds/desk/letter
+      echo unrelated | btrpc put - $f
+      btrpc rm $f
+      for text in first draft final; do echo $text | btrpc put - $f; done
+      btrpc ln -s ../kinds/desk/letter /kinds/link
+      test "$(btrpc versions /kinds/link 2> notes | wc -l)" = 3
+      grep '1 item of other files' notes
+      test "$(btrpc trash list $f | grep --only-matching '^Re[a-z]*' | xargs)" = 'Removed Replaced'
+      test "$(btrpc versions $f --show $(btrpc trash list $f | awk 'NR == 2 { print $6 }'))" = unrelated
+      btrpc rm -r /kinds/desk
+      btrpc trash restore $f --to /kinds/letter
+      test "$(btrpc cat /kinds/letter)" = final
+      btrpc trash restore /kinds/letter --to /kinds/draft | grep 'a former version'
+      btrpc rm --permanent /kinds/letter
+      btrpc trash list /kinds/letter | grep 'no removed files'
+      btrpc chmod 600 /kinds/draft
+      echo public | btrpc put - /kinds/draft
+      btrpc chmod 644 /kinds/draft
+      btrpc versions /kinds/draft --restore last 2>&1 | grep 'fewer users have access'
+      """)
+  }
+
+  @Test("trees and versions are restored into another cluster, and a second attempt completes the first")
+  func otherCluster() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let owner = Shell(directory: self.scratch.path, profile: cluster.profileDirectory)
+      try await owner.succeed("btrpc mkdir -p /site /tree/sub /tree/whole && btrpc trash keep / 1d")
+      try await cluster.add(1, to: "/site")
+      try await owner.succeed(
+        """
+        for file in pay pay tree/a tree/sub/b tree/whole/c; do echo $file | btrpc put - /$file; done
+        btrpc chmod 600 /pay
+        btrpc versions /pay --restore last --to /site/pay
+        btrpc stat /site/pay | grep 'mode: *0600'
+        btrpc chmod 200 /tree/sub/b
+        btrpc rm -r /tree/a /tree/whole /tree/sub/b /tree/sub /tree
+        (! btrpc trash restore /tree --to /site/new 2> notes)
+        grep '/site/new/sub/b: this stays in the trash' notes
+        btrpc chmod 600 $(btrpc --json trash list /tree/sub/b | grep '"place"' | cut --delimiter='"' --fields=4)
+        btrpc trash restore /tree --to /site/new
+        test "$(btrpc cat /site/new/{a,sub/b,whole/c} | xargs)" = 'tree/a tree/sub/b tree/whole/c'
+        btrpc trash list / | grep 'no removed files'
+        """)
+    }
+  }
+
+  @Test("'trash empty' names the directories in which files may stay")
+  func partlyEmptied() async throws {
+    try await self.owner.succeed(
+      """
+      btrpc mkdir -p /partly/closed
+      btrpc trash keep /partly 1d
+      btrpc chmod 1777 /partly
+      for file in /partly/file /partly/closed/file; do echo x | btrpc put - $file; btrpc rm $file; done
+      """)
+    let said = try await self.alice.succeed(
+      "echo x | btrpc put - /partly/own; btrpc rm /partly/own; btrpc trash empty /partly 2>&1")
+    #expect(said.contains("/partly/closed: its trash was not emptied") && said.contains("/partly: any files of other"))
+    #expect(try await self.items("/partly").map(\.path) == ["/partly/file", "/partly/closed/file"])
+  }
+
   @Test("files are removed for good where no trash is kept, and on request")
   func permanent() async throws {
     try await self.owner.succeed(
@@ -147,7 +236,8 @@ struct TrashCommandTests {
     for command in ["restore /others/file", "keep /others off"] {
       #expect(try await self.alice.run("btrpc trash \(command)").status == 1)
     }
-    try await self.alice.succeed("btrpc trash empty /others")
+    let emptied = try await self.alice.run("btrpc trash empty /others")
+    #expect(emptied.status == 1 && emptied.errors.contains("/others: its trash was not emptied"), "\(emptied)")
     #expect(try await self.items("/others").map(\.path) == ["/others/file", "/others/replaced"])
   }
 

@@ -392,6 +392,7 @@ struct WebCommandTests {
   func trash() async throws {
     try await self.served(
       """
+      finish() { while get $page/files/kept/ | grep 'Restoring [^<]*<progress' > /dev/null; do sleep 0.1; done; }
       btrpc mkdir /kept
       btrpc trash keep /kept 2d
       mkdir -p tree/below
@@ -405,14 +406,26 @@ struct WebCommandTests {
       get "$page/files/kept/?removed" > removed.html
       grep --quiet '<bdi>other</bdi>' removed.html
       place=$(grep --only-matching 'value="/kept/[^"]*-tree"' removed.html | cut --delimiter='"' --fields=2)
-      test "$(status --data-urlencode "place=$place" --data name=back $page/do/move)" = 303
+      test "$(status --data-urlencode "place=$place" --data name=back $page/do/bring-back)" = 303
+      finish
       test "$(btrpc cat /kept/back/below/file)" = x
       echo new | btrpc put - /kept/back/below/file
       get "$page/files/kept/back/below/file?versions" > versions.html
       place=$(grep --only-matching 'value="/kept/[^"]*-file"' versions.html | cut --delimiter='"' --fields=2)
       test "$(status --data-urlencode "place=$place" --data name=file $page/do/restore)" = 303
+      finish
       test "$(btrpc cat /kept/back/below/file)" = x
       btrpc versions /kept/back/below/file | grep --quiet ' 4 '
+      curl --silent --fail --user $user:$password --request DELETE ${dav}kept/back/below/{file,}
+      test "$(status --data place=/kept/back/ $page/do/undo-removal)" = 303
+      finish
+      test "$(btrpc cat /kept/back/below/file)" = x
+      long=kept/$(printf 'long%.0s' {1..60}).txt
+      for header in 'Accept: */*' 'If-Match: *'; do
+        echo x | btrpc put - /$long
+        curl --silent --fail --user $user:$password --header "$header" --request DELETE $dav$long
+      done
+      test "$(btrpc ls /kept) $(btrpc trash list /kept | grep --count 'long.txt$')" = 'back 2'
       test "$(status --data 'place=/kept/&days=7' $page/do/keep)" = 303
       btrpc stat /kept | grep --quiet 'kept for 7d'
       """)

@@ -150,14 +150,14 @@ struct RenderingTests {
 
   @Test("The former versions of a file are listed, latest first, and can be restored", arguments: names)
   func versions(name: String) throws {
-    func entry(_ number: Int64, _ original: String, _ type: FileType = .file) -> DirectoryEntry {
+    func entry(_ number: Int64, _ original: String) -> DirectoryEntry {
       let time = Timestamp(seconds: number, fraction: 0)
       let item = TrashItem(name: ".trash-\(number)", originalName: original, removed: time, keptUntil: time)
       return DirectoryEntry(
-        name: item.name, id: FileID(generation: 1, inode: 7), type: type, info: info(), trash: item)
+        name: item.name, id: FileID(generation: 1, inode: 7), type: .file, info: info(), trash: item)
     }
     let file = try #require(WebPath(tree: "/d")).appending(name)
-    let entries = [entry(1, name), entry(2, "other\(name)"), entry(3, name), entry(4, name, .directory)]
+    let entries = [entry(1, name), entry(3, name)]
     let html = source(VersionsTable(file: file, entries: entries).html(answers))
     #expect(html.matches(of: /name="place" value="([^"]+)"/).map { String($0.1) } == ["/d/.trash-3", "/d/.trash-1"])
     #expect(!html.contains("<script") && !html.contains("<img"))

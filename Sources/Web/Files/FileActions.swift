@@ -23,13 +23,16 @@ struct FileActions: Sendable {
         return self.invalidNameResponse
       }
       return await self.move(first, to: path)
-    case "restore":
+    case "restore", "bring-back":
       guard let parent = first.parent, let path = self.resolvedPath(form["name"], in: parent) else {
         return self.invalidNameResponse
       }
-      return await self.changeAndRedirect(path, then: path) {
-        try await client.restoreVersion(first.text, inPlaceOf: path.text)
+      let isInPlace = action == "restore"
+      return await self.restore(path, then: path.parent ?? .root) { restorer in
+        let file = try await TrashSearch(client).item(at: first.text)
+        return try await isInPlace ? restorer.restoreInPlace(file) : restorer.restore(file, to: path.text)
       }
+    case "undo-removal": return await self.restore(first, then: first) { try await $0.restoreContents(of: first.text) }
     case "remove":
       guard !places.contains(where: { $0.name == nil }) else {
         return self.noticePage(.badRequest, "The root cannot be removed.")
@@ -118,6 +121,22 @@ struct FileActions: Sendable {
     }
   }
 
+  private func restore(
+    _ path: WebPath, then next: WebPath, _ body: @escaping @Sendable (TrashRestorer) async throws -> RestoreReport
+  ) async -> Response {
+    let (client, program) = (self.site.client, self.site.program)
+    return await self.beginJob("Restoring \(path.text)", then: next) { progress in
+      do {
+        let report = try await body(TrashRestorer(client, copier: program.trashCopier(client)) { progress.add() })
+        let notes = program.notes(on: report)
+        guard report.failures.isEmpty else { return .failed(notes.joined(separator: ". ")) }
+        return notes.isEmpty ? .done : .doneWithNotes(notes)
+      } catch {
+        return .failed(program.sentence(for: error, about: path.text, isNew: false))
+      }
+    }
+  }
+
   /// If more files than this are selected, the confirmation page does not check whether they can be restored.
   private static let retentionCheckSelectionMax = 50
 
@@ -137,7 +156,7 @@ struct FileActions: Sendable {
       case let seconds?:
         "They are kept for \(RetentionTime.text(seconds)), and can be restored from the directory's removed files."
       }
-    // Offer this as well, because the trash cannot take some files, for example if their names are too long.
+    // Offer this as well, because the trash cannot take some files, for example if the disk is full.
     let forGood = HTML("button", ["type": "submit", "name": "permanent", "value": "1"], "Remove for good")
     let back = "/files" + (places.first?.parent ?? .root).encoded
     return self.site.page(
@@ -169,6 +188,9 @@ struct FileActions: Sendable {
     if let error = failure.error as? TreeRemoval.DelegatedDirectoryError {
       return "\(error.path): it has a cluster of its own; run 'btrpc process drain' first"
     }
+    if failure.error is TreeRemoval.KeptDirectoryError {
+      return "\(failure.path): the directory stays in the trash, as it has removed files that you may not delete"
+    }
     return program.sentence(for: failure.error, about: failure.path, isNew: false)
   }
 
@@ -182,6 +204,8 @@ struct FileActions: Sendable {
     switch job.state {
     case .running: break
     case .done: self.site.jobs.forget(job.id)
+    // The next page shows the notes until the user dismisses them.
+    case .doneWithNotes: break
     case .failed(let sentence):
       self.site.jobs.forget(job.id)
       return self.noticePage(.conflict, sentence)

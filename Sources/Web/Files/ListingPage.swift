@@ -222,6 +222,7 @@ struct JobList: Sendable {
         switch job.state {
         case .running: .all(HTML("progress", [:]), .text(" \(job.progress.count) done"))
         case .done: "done"
+        case .doneWithNotes(let notes): .text(program.escapingInvisibles((["done"] + notes).joined(separator: ". ")))
         case .failed(let sentence): HTML("span", ["class": "failed"], .text(program.escapingInvisibles(sentence)))
         }
       let forget = HTML.form(

@@ -18,6 +18,7 @@ struct RemovedFilesPage: Sendable {
       request, "Removed from \(self.path.name ?? "/")", Breadcrumbs(self.path).html(self.site.program),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
       HTML("h2", [:], "Removed from here"), table.html(self.site.program),
+      self.site.isReadOnly ? .none : .form("undo-removal", [self.path], .button("Undo the last removal here or below")),
       HTML("p", [:], .text(RetentionTime.sentence(kept))), self.site.isReadOnly ? .none : self.retentionForm(kept))
   }
 
@@ -58,6 +59,8 @@ package struct RemovedFilesTable: Sendable {
   package init(directory: WebPath, entries: [DirectoryEntry], isReadOnly: Bool = false) {
     (self.directory, self.isReadOnly) = (directory, isReadOnly)
     let items = entries.compactMap { entry in entry.trash.map { (entry, $0) } }
+      // A file's own page lists its versions, and those of a removed file come back with it.
+      .filter { $0.1.kind != .version || $0.1.versionOf == nil }
     self.isTruncated = items.count > Self.entryCountMax
     self.entries = Array(items.sorted { $0.1.removed > $1.1.removed }.prefix(Self.entryCountMax))
   }
@@ -69,8 +72,10 @@ package struct RemovedFilesTable: Sendable {
     }
     let rows = self.entries.map { entry, item in
       let size = entry.type == .directory ? "" : entry.info.map { program.size($0.size) } ?? ""
+      let kind: HTML = item.kind == .version ? " (former version)" : .none
       return HTML(
-        "tr", [:], HTML("td", [:], .name(item.originalName, program)), HTML("td", ["class": "number"], .text(size)),
+        "tr", [:], HTML("td", [:], .name(item.originalName, program), kind),
+        HTML("td", ["class": "number"], .text(size)),
         HTML("td", [:], .time(item.removed, program)), HTML("td", [:], .time(item.keptUntil, program)),
         HTML("td", [:], self.isReadOnly ? .none : self.restoreForm(item)))
     }
@@ -80,11 +85,10 @@ package struct RemovedFilesTable: Sendable {
     return .all(table, self.isTruncated ? HTML("p", ["class": "hint"], .text(note)) : .none)
   }
 
-  /// A removed file remains in its directory, so a rename restores it. The user can type another name if the old one is
-  /// taken.
+  /// The user can type another name if the old one is taken.
   private func restoreForm(_ item: TrashItem) -> HTML {
     .form(
-      "move", [self.directory.appending(item.name)],
+      "bring-back", [self.directory.appending(item.name)],
       HTML(
         "input",
         ["name": "name", "required": "", "value": item.originalName, "maxlength": "4096", "aria-label": "Name"]),

@@ -10,6 +10,9 @@ struct TreeRemoval: Sendable {
     let path: String
   }
 
+  /// A permanent removal has moved a directory to the trash, because the caller may not empty its own trash.
+  struct KeptDirectoryError: Error {}
+
   struct PathError: Error {
     let path: String
     let error: any Error
@@ -17,7 +20,7 @@ struct TreeRemoval: Sendable {
 
   let client: Client
   let progress: Jobs.Progress
-  /// Whether to bypass the trash.
+  /// Whether to bypass the trash, and to delete versions and the contents of trashes, too.
   var isPermanent = false
 
   private static let parallelCount = 16
@@ -71,6 +74,11 @@ struct TreeRemoval: Sendable {
     let entries = try await self.attachPathToErrors(path) {
       var entries: [DirectoryEntry] = []
       for try await entry in self.client.list(path.text) { entries.append(entry) }
+      guard self.isPermanent else { return entries }
+      do { entries += try await self.client.trash(of: path.text) } catch let error as BlocktreeError {
+        // The removal of the directory reports items that have stayed.
+        guard error.affectsOneFile || error.isUnknownCall else { throw error }
+      }
       return entries
     }
     var failure: PathError?
@@ -96,9 +104,9 @@ struct TreeRemoval: Sendable {
     try await self.attachPathToErrors(path) {
       do {
         if self.isPermanent {
-          try await self.client.remove(path.text, kind)
+          if try await self.client.removeWithVersions(path.text, kind) != nil { throw KeptDirectoryError() }
         } else {
-          try await self.client.discard(path.text, kind, withContents: withContents)
+          try await ShorteningRemoval(client: self.client).discard(path, kind, withContents: withContents)
         }
       } catch let error as BlocktreeError where error.reason == .notFound {
         // Another client has removed it.

@@ -10,12 +10,16 @@ struct VersionsPage: Sendable {
   let path: WebPath
 
   func response(_ request: RequestHead) async throws -> Response {
-    let entries = try await self.site.client.trash(of: (self.path.parent ?? .root).text, includesInfo: true)
-    let table = VersionsTable(file: self.path, entries: entries, isReadOnly: self.site.isReadOnly)
+    let found = try await TrashSearch(self.site.client).versions(of: self.path.text)
+    let file = WebPath(tree: "\(found.path)") ?? self.path
+    let table = VersionsTable(file: file, entries: found.versions.map(\.entry), isReadOnly: self.site.isReadOnly)
+    let others = HTML(
+      "p", ["class": "hint"], "Other files had this name before; see ",
+      HTML("a", ["href": "/files" + (file.parent ?? .root).encoded + "?removed"], "Removed files"), ".")
     return self.site.page(
       request, "Former versions of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(self.site.program),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Former versions"), table.html(self.site.program))
+      HTML("h2", [:], "Former versions"), table.html(self.site.program), found.others.isEmpty ? .none : others)
   }
 }
 
@@ -25,14 +29,10 @@ package struct VersionsTable: Sendable {
   private let versions: [(DirectoryEntry, TrashItem)]
   private let isReadOnly: Bool
 
-  /// - Parameter entries: the items in the trash of the file's directory.
+  /// - Parameter entries: the versions of the file, the oldest first.
   package init(file: WebPath, entries: [DirectoryEntry], isReadOnly: Bool = false) {
     (self.file, self.isReadOnly) = (file, isReadOnly)
-    // Compare bytes: names that look equal may differ.
-    let name = Array((file.name ?? "").utf8)
-    let items = entries.compactMap { entry in entry.trash.map { (entry, $0) } }
-    self.versions = items.filter { $0.0.type == .file && name.elementsEqual($0.1.originalName.utf8) }
-      .sorted { $0.1.removed > $1.1.removed }
+    self.versions = entries.reversed().compactMap { entry in entry.trash.map { (entry, $0) } }
   }
 
   package func html(_ program: any CommandLineFunctions) -> HTML {
@@ -43,8 +43,9 @@ package struct VersionsTable: Sendable {
     let rows = self.versions.map { entry, item in
       let size = entry.info.map { program.size($0.size) } ?? ""
       let written = entry.info.map { HTML.time($0.modified, program) } ?? .none
+      let changed: HTML = item.isChanged ? " (changed after it was replaced)" : .none
       return HTML(
-        "tr", [:], HTML("td", [:], written), HTML("td", [:], .time(item.removed, program)),
+        "tr", [:], HTML("td", [:], written, changed), HTML("td", [:], .time(item.removed, program)),
         HTML("td", [:], .time(item.keptUntil, program)), HTML("td", ["class": "number"], .text(size)),
         HTML("td", [:], self.isReadOnly ? .none : self.restoreForm(item)))
     }

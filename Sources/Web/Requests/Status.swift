@@ -11,6 +11,7 @@ extension HTTPResponse.Status {
         switch error {
         case is RequestContent.TooLong: .contentTooLarge
         case is RequestContent.Incomplete: .badRequest
+        case TrashError.hidden: .forbidden
         default: .internalServerError
         }
       return

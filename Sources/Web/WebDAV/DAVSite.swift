@@ -207,7 +207,7 @@ struct DAVSite: Sendable {
     if condition != .none, info.type == .file {
       guard condition.holds(for: info) else { throw Refusal(.preconditionFailed) }
       // Check the version once more in the removal itself.
-      try await self.client.remove(path.text, ifStill: info.id, version: info.version, toTrash: true)
+      try await ShorteningRemoval(client: self.client).discard(path, ifStill: info)
     } else {
       do throws(TreeRemoval.PathError) {
         try await TreeRemoval(client: self.client, progress: Jobs.Progress()).run(path)

@@ -15,6 +15,8 @@ struct CrossClusterMove: Sendable {
   let replaces: Bool
   /// The access rules that a file takes over from the one that it replaces.
   let inheritance: ReplacedFileInheritance?
+  /// Whether a directory is copied with its entries.
+  private var copiesEntries: Bool = true
   /// Whether a process has refused to let the caller give files away.
   private let isOwnerChangeRefused = LatchingFlag()
 
@@ -45,10 +47,27 @@ struct CrossClusterMove: Sendable {
     return info
   }
 
+  /// Moves a file or symbolic link to a free path, and prints no notes.
+  ///
+  /// - Parameter rules: the rules for the copy of a file; nil for those of the original.
+  func moveFile(_ source: RemotePath, to destination: RemotePath, rules: AccessRules?) async throws -> FileInfo {
+    var copied: [CopiedOriginal] = []
+    let info = try await self.copy(source, to: destination, &copied, rules: rules)
+    try await self.removeOriginals(copied)
+    return info
+  }
+
+  /// Makes an empty directory with the attributes and settings of another one.
+  func copyWithoutEntries(_ source: RemotePath, to destination: RemotePath) async throws {
+    var move = self
+    move.copiesEntries = false
+    try await move.moveSettings(of: move.copy(source, to: destination).copied).report(source)
+  }
+
   private func moveSettings(of copied: [CopiedOriginal]) async throws -> MovedSettings {
     var settings = MovedSettings(self.client)
     for original in copied where original.info.type == .directory {
-      await settings.countTrash(in: original.path)
+      if self.copiesEntries { await settings.countTrash(in: original.path) }
       try await settings.keepLimit(
         of: DirectoryLimits(client: self.client, path: original.path, id: original.info.id),
         at: DirectoryLimits(client: self.client, path: original.copyPath, id: original.copyID))
@@ -161,9 +180,11 @@ struct CrossClusterMove: Sendable {
   ///
   /// - Parameter top: the new top directory, once it exists. If the copy meets it, the source contains the destination.
   private func copy(
-    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], top: FileID? = nil
+    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], top: FileID? = nil,
+    rules: AccessRules? = nil
   ) async throws -> FileInfo {
-    let info = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
+    var info = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
+    if let rules { info.setRules(rules) }
     if info.id == top { throw Self.moveIntoItselfError(source) }
     let copy: FileInfo
     switch info.type {
@@ -178,6 +199,7 @@ struct CrossClusterMove: Sendable {
       let made = try await withErrorPath(destination.text) { try await self.makeDirectory(destination) }
       var entries: [DirectoryEntry] = []
       try await withErrorPath(source.text) {
+        guard self.copiesEntries else { return }
         for try await entry in self.client.list(source.text) { entries.append(entry) }
       }
       for entry in entries {
@@ -354,5 +376,18 @@ struct CrossClusterMove: Sendable {
   private static func changedDuringMoveError(_ path: RemotePath) -> CommandFailure {
     CommandFailure(
       "\(path): the file changed while it was being moved; the original is kept, and the copy may lack the change")
+  }
+}
+
+extension FileInfo {
+  fileprivate mutating func setRules(_ rules: AccessRules) {
+    (self.owner, self.group) = (rules.owner.description, rules.group.description)
+    self.mode = FileMode(rawValue: rules.mode.rawValue)
+    self.access = rules.entries.map { entry in
+      switch entry.subject {
+      case .principal(let path): .init(path: path.description, isGroup: false, permission: entry.permission.rawValue)
+      case .group(let path): .init(path: path.description, isGroup: true, permission: entry.permission.rawValue)
+      }
+    }
   }
 }

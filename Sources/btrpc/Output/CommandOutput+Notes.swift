@@ -2,8 +2,11 @@
 
 extension CommandOutput {
   /// Prints a remark about a command that succeeds, on standard error.
-  static func printNote(_ note: String, about path: String) {
+  static func printNote(_ note: String, about path: String) { self.printNote("\(path): \(note)") }
+
+  /// Prints a remark that names its own subject, on standard error.
+  static func printNote(_ note: String) {
     self.flushQuietly()
-    self.printError(Terminal.escaped("btrpc: \(path): \(note)"))
+    self.printError(Terminal.escaped("btrpc: \(note)"))
   }
 }

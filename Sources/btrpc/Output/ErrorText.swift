@@ -38,7 +38,7 @@ package enum ErrorText {
     Terminal.escaped("btrpc: \(self.text(for: error))")
   }
 
-  private static func text(for error: any Error) -> String {
+  static func text(for error: any Error) -> String {
     switch error {
     case let failure as PathFailure
     where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
@@ -47,6 +47,7 @@ package enum ErrorText {
     case let failure as CommandFailure: failure.message
     case let error as BlocktreeError: self.text(for: error)
     case let error as FUSEMountError: self.text(for: error)
+    case let error as TrashError: TrashText.text(for: error)
     case is CancellationError: "interrupted"
     default: "\(error)"
     }

@@ -11,7 +11,7 @@ package struct Df: ClientCommand {
     discussion: """
       The first table shows the disks of the processes. A second table shows the limits on space for the paths and for \
       you, if there are any; see 'btrpc quota'. Files in the trash count as used. They are deleted when the space is \
-      needed for other files, or with 'btrpc trash empty'.
+      needed for other files, or when a user who may remove them runs 'btrpc trash empty'.
 
       EXAMPLES:
         btrpc df
@@ -80,7 +80,8 @@ package struct Df: ClientCommand {
     // Without this, users would remove files and see no difference.
     if hasTrash {
       try CommandOutput.printLine(
-        "Used includes removed files. They are deleted when the space is needed, or with 'btrpc trash empty PATH'.")
+        "Used includes removed files. They are deleted when the space is needed, or with 'btrpc trash empty PATH' "
+          + "by a user who may remove them.")
     }
   }
 }

@@ -14,7 +14,7 @@ struct FileRemoval: Sendable {
 
   enum Outcome: Sendable {
     /// The file was removed. The item is nil if the file was deleted for good, or if the parts of a directory are in
-    /// the trash separately.
+    /// the trash separately. After a permanent removal, the item is a directory whose trash could not be emptied.
     case removed(TrashItem?)
     /// A part could not be removed, which was reported.
     case incomplete
@@ -22,9 +22,13 @@ struct FileRemoval: Sendable {
 
   let client: Client
   let options: GlobalOptions
-  /// Whether to bypass the trash, and to delete the contents of trashes, too.
+  /// Whether to bypass the trash, and to delete versions and the contents of trashes, too.
   let isPermanent: Bool
   let isVerbose: Bool
+
+  /// Explains an item that a permanent removal has left in the trash.
+  static let keptDirectoryText: String =
+    "the directory stays in the trash, as it has removed files that you may not delete"
 
   func remove(_ path: RemotePath, directories: RemovableDirectories) async throws -> Outcome {
     let keepsParts: Bool
@@ -48,17 +52,14 @@ struct FileRemoval: Sendable {
       keepsParts = error?.metadata["trash"] != nil
     }
     try await self.requireNoClusters(atOrBelow: path)
-    return try await self.removeDirectory(path, keepsParts: keepsParts) ? .removed(nil) : .incomplete
+    return try await self.removeDirectory(path, keepsParts: keepsParts)
   }
 
   /// - Returns: the item in the trash; nil if the file was deleted.
   private func trashOrDelete(
     _ path: RemotePath, _ kind: RemovalKind, withContents: Bool = false
   ) async throws -> TrashItem? {
-    if self.isPermanent {
-      try await self.client.remove(path.text, kind)
-      return nil
-    }
+    if self.isPermanent { return try await self.client.removeWithVersions(path.text, kind) }
     do {
       return try await self.client.discard(path.text, kind, withContents: withContents)
     } catch let error as BlocktreeError where error.reason == .noSpace {
@@ -86,7 +87,7 @@ struct FileRemoval: Sendable {
           for try await entry in self.client.list(directory.text) where entry.type == .directory {
             below.withLock { $0.append(directory.appending(entry.name)) }
           }
-        } catch let error as BlocktreeError where ContinueOnError.affectsOneFile(error) {
+        } catch let error as BlocktreeError where error.affectsOneFile {
           // Ignore this error: the removal itself reports it, unless the directory no longer exists.
         }
       }
@@ -101,7 +102,7 @@ struct FileRemoval: Sendable {
       return info.type == .credential ? await self.principalKind(info.id, at: path) : nil
     } catch let error as BlocktreeError {
       // Stop if no process answers, to avoid waiting for a second timeout. The removal reports other errors.
-      if !ContinueOnError.affectsOneFile(error) { throw PathFailure(path: path.text, error: error) }
+      if !error.affectsOneFile { throw PathFailure(path: path.text, error: error) }
       return nil
     }
   }
@@ -144,23 +145,26 @@ struct FileRemoval: Sendable {
         // Ignore two errors. A caller who may not see the trash may not remove the directory either, and the removal
         // reports that. A process of an earlier release does not know this call: its listing has included the trash
         // already.
-        guard ContinueOnError.affectsOneFile(error) || error.isUnknownCall else { throw error }
+        guard error.affectsOneFile || error.isUnknownCall else { throw error }
       }
     }
     return entries
   }
 
   /// - Parameter trashAcceptsParts: whether the trash accepts the parts of the directory, though not the whole.
-  /// - Returns: false if a part could not be removed, which was reported.
-  private func removeDirectory(_ path: RemotePath, keepsParts trashAcceptsParts: Bool) async throws -> Bool {
+  private func removeDirectory(_ path: RemotePath, keepsParts trashAcceptsParts: Bool) async throws -> Outcome {
     // Complete the listing of a directory before removing its entries.
     var entries: [DirectoryEntry] = []
-    guard try await ContinueOnError.perform(path, { entries = try await self.entries(path) }) else { return false }
+    guard try await ContinueOnError.perform(path, { entries = try await self.entries(path) }) else {
+      return .incomplete
+    }
     let isEmpty = Mutex(true)
     for entry in entries where entry.type == .directory {
       let directory = path.appending(entry.name)
       if trashAcceptsParts, try await self.moveWholeToTrash(directory) { continue }
-      if try await !self.removeDirectory(directory, keepsParts: trashAcceptsParts) { isEmpty.withLock { $0 = false } }
+      if case .incomplete = try await self.removeDirectory(directory, keepsParts: trashAcceptsParts) {
+        isEmpty.withLock { $0 = false }
+      }
     }
     let files = entries.filter { $0.type != .directory }
     try await Parallel.forEach(files, limit: 64) { entry in
@@ -176,9 +180,9 @@ struct FileRemoval: Sendable {
     var item: TrashItem?
     guard isEmpty.withLock({ $0 }),
       try await ContinueOnError.perform(path, { item = try await self.trashOrDelete(path, .directory) })
-    else { return false }
+    else { return .incomplete }
     try self.printRemoval(path, item)
-    return true
+    return .removed(self.isPermanent ? item : nil)
   }
 
   /// Moves a subdirectory with its contents into the trash, if possible.
@@ -187,7 +191,7 @@ struct FileRemoval: Sendable {
       guard let item = try await self.trashOrDelete(directory, .directory, withContents: true) else { return true }
       try self.printRemoval(directory, item)
       return true
-    } catch let error as BlocktreeError where ContinueOnError.affectsOneFile(error) {
+    } catch let error as BlocktreeError where error.affectsOneFile {
       return false
     }
   }

@@ -115,7 +115,7 @@ package struct Get: ClientCommand {
     do {
       return try await client.stat(path.text).size
     } catch let error as BlocktreeError {
-      guard ContinueOnError.affectsOneFile(error) else { throw PathFailure(path: path.text, error: error) }
+      guard error.affectsOneFile else { throw PathFailure(path: path.text, error: error) }
       return nil
     }
   }

@@ -10,7 +10,7 @@ package struct Rm: ClientCommand {
     abstract: "Remove files and directories.",
     discussion: """
       If the owner of a directory has turned on its trash, removed files are kept there for a while; see 'btrpc \
-      trash'. With --permanent they are deleted at once.
+      trash'. With --permanent they are deleted at once, together with their former versions.
 
       With -r, files that you may not remove are reported and stay; the rest is removed. A directory stays as it is if \
       one below it has a cluster of its own: run 'btrpc process drain' for that one first.
@@ -39,7 +39,7 @@ package struct Rm: ClientCommand {
   var verbose = false
 
   @Flag(
-    help: "Delete files at once, without using the trash; with -r, also delete the trash of the directories.")
+    help: "Delete files and their versions at once; with -r, also delete the trash of the directories.")
   var permanent = false
 
   @Argument(
@@ -62,6 +62,7 @@ package struct Rm: ClientCommand {
   package func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     var isAllRemoved = true
+    var deleted: [RemotePath] = []
     let removal = FileRemoval(
       client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose)
     try await self.forEach(self.paths) { path in
@@ -76,28 +77,33 @@ package struct Rm: ClientCommand {
       switch outcome {
       case .incomplete: isAllRemoved = false
       case .removed(let item):
+        if self.permanent, item != nil { CommandOutput.printNote("\(path): \(FileRemoval.keptDirectoryText)") }
+        if self.permanent, item == nil { deleted.append(path) }
         if self.options.json {
           try array.append(Removed(path: path.text, keptUntil: item?.keptUntil.description))
         }
       }
     }
     if self.options.json { try array.finish() }
+    await Self.noteRemainingVersions(of: deleted, client)
     if !isAllRemoved { throw ExitCode.failure }
   }
-}
 
-/// Performs an operation for many elements, several at a time.
-enum Parallel {
-  /// On the first error, cancels the running operations, waits for them, and throws the error.
-  static func forEach<Element: Sendable>(
-    _ elements: [Element], limit: Int, _ body: @escaping @Sendable (Element) async throws -> Void
-  ) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      for (index, element) in elements.enumerated() {
-        if index >= limit { try await group.next() }
-        group.addTask { try await body(element) }
+  /// Listing the trash of a larger directory would take much longer than the removal.
+  private static let checkedDirectoryByteCountMax: UInt64 = 4 << 20
+
+  /// Reports versions that were not deleted with their files, for example by a process of an earlier release.
+  private static func noteRemainingVersions(of paths: [RemotePath], _ client: Client) async {
+    for case (let directory?, let files) in Dictionary(grouping: paths, by: \.parent) {
+      guard let size = try? await client.stat(directory.text).size, size <= Self.checkedDirectoryByteCountMax,
+        let entries = try? await client.trash(of: directory.text)
+      else { continue }
+      let items = entries.filter { $0.type == .file }.compactMap(\.trash)
+      let names = Set(items.filter { $0.kind != .removed && $0.versionOf == nil }.map { Array($0.originalName.utf8) })
+      for file in files where names.contains(Array((file.name ?? "").utf8)) {
+        CommandOutput.printNote(
+          "\(file): former versions stay in the trash; 'btrpc trash empty \(ShellWord.quoted(file.text))' deletes them")
       }
-      try await group.waitForAll()
     }
   }
 }

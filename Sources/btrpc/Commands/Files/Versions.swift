@@ -2,6 +2,7 @@
 
 package import ArgumentParser
 package import BlocktreeClient
+internal import Trust
 
 /// `btrpc versions`
 package struct Versions: ClientCommand {
@@ -13,8 +14,8 @@ package struct Versions: ClientCommand {
       version takes the place of the present file, which becomes a version itself. With --to, the present file stays, \
       and the version gets another path.
 
-      You must be allowed to read the file, and to remove files from its directory. A restored version has the mode, \
-      group and access list of the present file.
+      You must be allowed to read both the file and the version, and to remove files from the directory. A restored \
+      version has the permissions of the present file, except for users who could not read the version.
 
       EXAMPLES:
         btrpc versions /home/ann/letter.txt
@@ -66,50 +67,63 @@ package struct Versions: ClientCommand {
     var keptUntil: String
     /// The current path of the version, at which it can be read.
     var place: String
+    /// `version`, `removed` for the removed file itself, or `unknown` for an item of an earlier release.
+    var kind: String
+    /// Whether the version was written after it was kept: true or nil.
+    var isChanged: Bool?
 
-    init(_ version: TrashedFile) {
-      self.path = version.originalPath.text
+    init(_ version: TrashedFile, foundAt argument: RemotePath) {
+      self.path = argument.inSameForm(version.originalPath).text
       self.id = version.id
       self.size = version.entry.info?.size
       self.owner = version.entry.info?.owner
       self.modified = version.entry.info?.modified.description
       self.replaced = version.item.removed.description
       self.keptUntil = version.item.keptUntil.description
-      self.place = version.currentPath.text
+      self.place = argument.inSameForm(version.currentPath).text
+      self.kind = TrashText.name(of: version.item.kind)
+      self.isChanged = version.item.isChanged ? true : nil
     }
   }
 
   package func run(_ client: Client) async throws {
-    let search = TrashSearch(client: client)
-    let versions = try await withErrorPath(self.file.text) {
-      try await search.filesRemovedExactly(at: self.file).filter { $0.entry.type == .file && !$0.isInRemovedDirectory }
+    let found = try await withErrorPath(self.file.text) { try await TrashSearch(client).versions(of: self.file.text) }
+    if found.present == nil, found.versions.isEmpty, !self.options.json || self.restore != nil || self.show != nil {
+      let removed = try? await TrashSearch(client).all(at: found.path.description).files.last
+      if let directory = removed?.removedWith {
+        throw TrashError.removedWithDirectory(found.path, directory: directory)
+      }
+      throw CommandFailure("\(self.file): the file does not exist")
     }
-    if versions.isEmpty, let directory = search.hiddenDirectory {
-      // Report another error if the file does not exist.
-      _ = try await withErrorPath(self.file.text) { try await client.stat(self.file.text) }
-      throw CommandFailure(
-        "\(self.file): only users who may remove files from \(directory) can see former versions; ask its owner for "
-          + "that, or use another profile")
+    if let restore { return try await self.restoreVersion(try self.version(restore, among: found), client) }
+    if let show { return try await self.showVersion(try self.version(show, among: found), client) }
+    if self.options.json { return try JSONOutput.print(found.versions.map { Version($0, foundAt: self.file) }) }
+    try Self.printTable(found)
+    for version in found.versions where version.item.isChanged {
+      CommandOutput.printNote("version \(version.id): \(TrashText.changed)")
     }
-    if let restore { return try await self.restoreVersion(try self.version(restore, among: versions), client) }
-    if let show {
-      let path = try self.version(show, among: versions).currentPath.text
-      return try await withErrorPath(path) {
-        try await StandardOutputErrors.translateBrokenPipe { _ = try await client.download(path, toDescriptor: 1) }
+    if let others = TrashText.note(onOthers: found) { CommandOutput.printNote("\(self.file): \(others)") }
+  }
+
+  private func showVersion(_ version: TrashedFile, _ client: Client) async throws {
+    try await withErrorPath("\(self.file), version \(version.id)") {
+      try await StandardOutputErrors.translateBrokenPipe {
+        _ = try await client.download(version.currentPath.description, toDescriptor: 1)
       }
     }
-    if self.options.json { return try JSONOutput.print(versions.map(Version.init)) }
-    if versions.isEmpty {
-      // Report an error if the file does not exist.
-      let info = try await withErrorPath(self.file.text) { try await client.stat(self.file.text) }
+    if version.item.isChanged { CommandOutput.printNote("\(self.file): \(TrashText.changed)") }
+  }
+
+  private static func printTable(_ found: FileVersions) throws {
+    if found.versions.isEmpty {
       try CommandOutput.printLine("there are no former versions")
-      if info.type == .file, info.created.seconds > Timestamp.now.seconds - 3_600 {
+      if let info = found.present, info.type == .file, info.created.seconds > Timestamp.now.seconds - 3_600 {
         try CommandOutput.printLine(
           "programs in mounted folders replace this file without keeping versions until it is an hour old")
       }
       return
     }
-    let rows = versions.map { version in
+    let rows = found.versions.map { version in
       [
         Format.time(version.item.removed, seconds: true),
         version.entry.info.map { Format.time($0.modified, seconds: true) } ?? "?",
@@ -121,39 +135,35 @@ package struct Versions: ClientCommand {
     }
   }
 
-  private func version(_ id: String, among versions: [TrashedFile]) throws -> TrashedFile {
-    guard let version = versions.last(where: { id == "last" || $0.id == id }) else {
+  private func version(_ id: String, among found: FileVersions) throws -> TrashedFile {
+    if let version = id == "last" ? found.versions.last : found.item(withID: id) { return version }
+    guard id == "last" else {
       throw CommandFailure("\(self.file): this file has no version with the id \(id); see 'btrpc versions'")
     }
-    return version
+    let others = TrashText.note(onOthers: found).map { "; \($0)" } ?? ""
+    throw CommandFailure("\(self.file): this file has no former versions\(others)")
   }
 
   private func restoreVersion(_ version: TrashedFile, _ client: Client) async throws {
-    var target = self.file
-    let info: FileInfo
+    let restorer = TrashRestorer(
+      client, copier: CrossClusterRestore(client: client), acceptsReaders: self.acceptsMoreReaders)
+    let subject = "\(self.file), version \(version.id)"
+    var target = self.file.inSameForm(version.originalPath)
+    let report: RestoreReport
     if let to {
       target = try await client.isDirectory(to, required: false) ? to.appending(version.item.originalName) : to
-      info = try await client.restore(version, to: target, acceptsReaders: self.acceptsMoreReaders)
+      report = try await withErrorPath("\(subject), to \(target)") {
+        try await restorer.restore(version, to: target.text)
+      }
     } else {
-      info = try await self.restoreInPlace(version, client)
+      report = try await withErrorPath(subject) { try await restorer.restoreInPlace(version) }
     }
-    if self.options.json { return try JSONOutput.print(FileJSON(path: target.text, info: info)) }
-    try CommandOutput.printLine(
-      Terminal.escaped("restored \(target), as it was until \(Format.time(version.item.removed))"))
-  }
-
-  private func restoreInPlace(_ version: TrashedFile, _ client: Client) async throws -> FileInfo {
-    do {
-      return try await client.restoreVersion(version.currentPath.text, inPlaceOf: self.file.text)
-    } catch let error as BlocktreeError where error.reason == .notFound {
-      // The file was removed.
-      return try await client.restore(version, to: self.file, acceptsReaders: false)
-    } catch let error as BlocktreeError where error.reason == .invalidRequest {
-      throw CommandFailure(
-        "\(self.file): nothing was restored, as the process runs an earlier release; upgrade it, or name another path "
-          + "with --to")
-    } catch {
-      throw PathFailure(path: self.file.text, error: error)
+    if self.options.json {
+      try JSONOutput.print(FileJSON(path: target.text, info: report.info))
+    } else {
+      let state = version.item.isChanged ? "with changes made after" : "as it was until"
+      try CommandOutput.printLine(Terminal.escaped("restored \(target), \(state) \(Format.time(report.removed))"))
     }
+    for note in TrashText.notes(on: report) { CommandOutput.printNote(note) }
   }
 }

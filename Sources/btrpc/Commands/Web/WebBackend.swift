@@ -13,7 +13,7 @@ package struct WebBackend: CommandLineFunctions {
   // MARK: Texts
 
   package func sentence(for error: any Error, about path: String?, isNew: Bool) -> String {
-    let isSaidAlready = error is PathFailure || error is CommandFailure
+    let isSaidAlready = error is PathFailure || error is CommandFailure || error is TrashError
     let failure =
       path.map { isSaidAlready ? error : PathFailure(path: $0, error: error, concernsNewPath: isNew) } ?? error
     return String(ErrorText.line(for: failure).dropFirst("btrpc: ".count))
@@ -25,6 +25,7 @@ package struct WebBackend: CommandLineFunctions {
     return error
   }
 
+  package func notes(on report: RestoreReport) -> [String] { TrashText.notes(on: report) }
   package func escapingInvisibles(_ text: String) -> String { Terminal.escaped(text) }
   package func size(_ byteCount: UInt64) -> String { Format.size(byteCount) }
   package func time(_ time: Timestamp) -> String { Format.time(time) }
@@ -49,6 +50,8 @@ package struct WebBackend: CommandLineFunctions {
     try await CrossClusterMove(client: client, replaces: replaces, inheriting: .all)
       .copyOnly(RemotePath.parse(path), to: RemotePath.parse(newPath))
   }
+
+  package func trashCopier(_ client: Client) -> any TrashCopier { CrossClusterRestore(client: client) }
 
   // MARK: The domain
 

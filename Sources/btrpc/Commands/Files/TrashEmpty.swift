@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import ArgumentParser
+package import BlocktreeClient
+internal import Trust
+
+/// `btrpc trash empty`
+package struct TrashEmpty: ClientCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "empty",
+    abstract: "Delete removed files for good.",
+    discussion: """
+      For a directory, this deletes everything that was removed at or below it; for any other path, the files that \
+      were removed from that path. Files that are not in the trash stay. This frees space at once, and cannot be \
+      undone. The command names the directories whose trash you may not see, or see only in part.
+
+      EXAMPLES:
+        btrpc trash empty /projects
+        btrpc trash empty /projects/large.iso
+      """)
+
+  @OptionGroup package var options: GlobalOptions
+
+  @Flag(name: .shortAndLong, help: "Print each deleted path.")
+  var verbose = false
+
+  @Argument(
+    help: "Directories and removed files.", completion: RemotePath.completion, transform: RemotePath.parse)
+  var paths: [RemotePath]
+
+  package init() {}
+
+  private struct Removed: Encodable {
+    var path: String
+    var id: String
+  }
+
+  package func run(_ client: Client) async throws {
+    var array = JSONArrayWriter()
+    var isAllRemoved = true
+    let search = TrashSearch(client, caller: client.profile.path)
+    try await self.forEach(self.paths) { path in
+      let found = try await withErrorPath(path.text) { try await search.all(atOrBelow: path.text) }
+      let directories = Set(found.files.filter { $0.entry.type == .directory }.map(\.currentPath))
+      // Skip files in a removed directory that is deleted, too.
+      for file in found.files where !file.currentPath.ancestors.contains(where: directories.contains) {
+        let original = path.inSameForm(file.originalPath)
+        if let reason = try await self.delete(file, client) {
+          CommandOutput.printNote("\(original): \(reason)")
+          isAllRemoved = false
+        } else if self.options.json {
+          try array.append(Removed(path: original.text, id: file.id))
+        } else if self.verbose {
+          try CommandOutput.printLine(Terminal.escaped("removed \(original)"))
+        }
+      }
+      for note in TrashText.notes(afterEmptying: found) { CommandOutput.printNote(note) }
+      // A closed subdirectory is no failure, because its trash may well be empty.
+      if found.unsearched.contains(where: { $0.key.depth <= path.names.count || $0.value.reason != .permissionDenied })
+      {
+        isAllRemoved = false
+      }
+    }
+    if self.options.json { try array.finish() }
+    if !isAllRemoved { throw ExitCode.failure }
+  }
+
+  /// - Returns: the reason why the file stays; nil if it is gone.
+  private func delete(_ file: TrashedFile, _ client: Client) async throws -> String? {
+    if let directory = file.removedWith {
+      return "this stays in the trash, as it was removed together with \(directory); name that directory"
+    }
+    let removal = FileRemoval(client: client, options: self.options, isPermanent: true, isVerbose: false)
+    do {
+      switch try await removal.remove(RemotePath(file.currentPath), directories: .all) {
+      case .removed(let item): return item.map { _ in FileRemoval.keptDirectoryText }
+      case .incomplete: return "parts of this stay in the trash"
+      }
+    } catch let failure as PathFailure {
+      guard let error = failure.error as? BlocktreeError, error.affectsOneFile else { throw failure }
+      // A missing item has expired, or was deleted together with its file.
+      return error.reason == .notFound ? nil : ErrorText.text(for: failure.error)
+    }
+  }
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import ArgumentParser
+package import BlocktreeClient
+internal import Trust
+
+/// `btrpc trash list`
+package struct TrashList: ClientCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "list",
+    abstract: "List removed files that can be restored.",
+    discussion: """
+      For a directory, this lists everything that was removed at or below it; for any other path, the files that were \
+      removed from that path. Former versions follow in a table of their own, whose first column is "Replaced".
+
+      EXAMPLES:
+        btrpc trash list /projects
+        btrpc --json trash list / | jq -r '.[] | select(.owner == "/people/ann") | .path'
+      """)
+
+  @OptionGroup package var options: GlobalOptions
+
+  @Argument(
+    help: "Directories and removed files (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
+  var paths: [RemotePath] = []
+
+  package init() {}
+
+  private struct Item: Encodable {
+    var path: String
+    var id: String
+    var type: String
+    var size: UInt64?
+    var owner: String?
+    var removed: String
+    var keptUntil: String
+    /// The file's current path, at which it can be read.
+    var place: String
+    /// `removed`, `version`, or `unknown` for an item of an earlier release.
+    var kind: String
+    /// For a version: the current path of its file; nil if the version stayed behind.
+    var versionOf: String?
+    /// Whether the file was written after it went to the trash: true or nil.
+    var isChanged: Bool?
+
+    init(_ file: TrashedFile, foundAt argument: RemotePath) {
+      self.path = argument.inSameForm(file.originalPath).text
+      self.id = file.id
+      self.type = file.entry.type.description
+      self.size = file.entry.info?.size
+      self.owner = file.entry.info?.owner
+      self.removed = file.item.removed.description
+      self.keptUntil = file.item.keptUntil.description
+      self.place = argument.inSameForm(file.currentPath).text
+      self.kind = TrashText.name(of: file.item.kind)
+      self.versionOf = file.pathOfFile.map { argument.inSameForm($0).text }
+      self.isChanged = file.item.isChanged ? true : nil
+    }
+  }
+
+  package func run(_ client: Client) async throws {
+    let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
+    var found: [(file: TrashedFile, argument: RemotePath)] = []
+    var hiddenDirectory: TreePath?
+    try await self.forEach(paths) { path in
+      let findings = try await withErrorPath(path.text) { try await TrashSearch(client).all(atOrBelow: path.text) }
+      found += findings.files.map { ($0, path) }
+      hiddenDirectory = hiddenDirectory ?? findings.hiddenDirectory
+    }
+    if self.options.json { return try JSONOutput.print(found.map { Item($0.file, foundAt: $0.argument) }) }
+    if found.isEmpty {
+      // After an error, there may be some.
+      if ContinueOnError.hasFailedPath.isSet { return }
+      let hidden = hiddenDirectory.map { directory in
+        "; only users who may remove files from \(Terminal.escaped(directory.description)) can see those from there"
+      }
+      return try CommandOutput.printLine("there are no removed files to restore" + (hidden ?? ""))
+    }
+    var rows: [[String]] = []
+    for (heading, isVersion) in [("Removed", false), ("Replaced", true)] {
+      let part = found.filter { $0.file.isVersion == isVersion }.map { Self.row($0.file, foundAt: $0.argument) }
+      if !part.isEmpty { rows += [[heading, "Kept until", "Size", "Id", "Path"]] + part }
+    }
+    for line in Format.table(rows, right: [2]) { try CommandOutput.printLine(line) }
+  }
+
+  private static func row(_ file: TrashedFile, foundAt argument: RemotePath) -> [String] {
+    [
+      Format.time(file.item.removed), Format.time(file.item.keptUntil),
+      file.entry.info.map { Format.size($0.size) } ?? "?", file.id,
+      Terminal.escaped(argument.inSameForm(file.originalPath).text) + (file.entry.type == .directory ? "/" : ""),
+    ]
+  }
+}

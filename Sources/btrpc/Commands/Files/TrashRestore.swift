@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import ArgumentParser
+package import BlocktreeClient
+
+/// `btrpc trash restore`
+package struct TrashRestore: ClientCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "restore",
+    abstract: "Restore removed files to their old path, or to another one.",
+    discussion: """
+      Directories are restored with everything in them. Existing files are never replaced: if the name is taken, or \
+      the parent directory does not exist any more, name another path with --to. If several files were removed from \
+      the same path, the last one is restored; to choose another one, use --id with an id from 'btrpc trash list'.
+
+      A tree that a program has removed name by name comes back as a whole. Files that were removed from it earlier \
+      stay in the trash, unless you use --since. For a directory that still exists, the last removal below it is \
+      undone. If the command is interrupted, run it again.
+
+      EXAMPLES:
+        btrpc trash restore /projects/plan.txt
+        btrpc trash restore /projects/plan.txt --to /projects/plan-of-monday.txt
+        btrpc trash restore /projects/photos --since 2h
+      """)
+
+  @OptionGroup package var options: GlobalOptions
+
+  @Option(
+    help: ArgumentHelp(
+      "Where to restore it: a new path, or an existing directory (default: the original path).", valueName: "path"),
+    completion: RemotePath.completion, transform: RemotePath.parse)
+  var to: RemotePath?
+
+  @Option(help: "The id of the file, if several were removed from the same path.")
+  var id: String?
+
+  @Option(
+    help: ArgumentHelp(
+      "For a directory: restore all files that were removed from it in this time, such as 10m or 2d.",
+      valueName: "time"), transform: TrashRestore.seconds)
+  var since: UInt32?
+
+  @Flag(
+    name: .customLong("accept-readers"),
+    help: "Allow this even if the keys of the new directory give more people access to the file.")
+  var acceptsMoreReaders = false
+
+  @Argument(
+    help: ArgumentHelp("The paths that the files were removed from.", valueName: "paths"),
+    completion: RemotePath.completion, transform: RemotePath.parse)
+  var originalPaths: [RemotePath]
+
+  package init() {}
+
+  package func validate() throws {
+    if self.id != nil, self.originalPaths.count > 1 { throw ValidationError("With --id, name only one path.") }
+  }
+
+  package func run(_ client: Client) async throws {
+    var array = JSONArrayWriter()
+    var (intoDirectory, isComplete) = (false, true)
+    if let to { intoDirectory = try await client.isDirectory(to, required: self.originalPaths.count > 1) }
+    let restorer = TrashRestorer(
+      client, copier: CrossClusterRestore(client: client), acceptsReaders: self.acceptsMoreReaders)
+    let since = self.since.map { Timestamp(seconds: Timestamp.now.seconds - Int64($0), fraction: 0) }
+    try await self.forEach(self.originalPaths) { path in
+      var target = self.to ?? path
+      if intoDirectory, let name = path.name, try await !restorer.isUnfinished(target.text, restoring: path.text) {
+        target = target.appending(name)
+      }
+      let report = try await withErrorPath(self.to == nil ? path.text : "\(path) to \(target)") {
+        try await restorer.restore(path.text, id: self.id, to: target.text, since: since)
+      }
+      if self.options.json {
+        try array.append(FileJSON(path: target.text, info: report.info))
+      } else {
+        try CommandOutput.printLine(Terminal.escaped(TrashText.summary(of: report, at: target)))
+      }
+      for note in TrashText.notes(on: report) { CommandOutput.printNote(note) }
+      if !report.failures.isEmpty { isComplete = false }
+    }
+    if self.options.json { try array.finish() }
+    if !isComplete { throw ExitCode.failure }
+  }
+
+  private static func seconds(_ text: String) throws -> UInt32 {
+    guard case .kept(let seconds)? = try? TrashRetention.parse(text).rule, seconds > 0 else {
+      throw ValidationError("A time is a number with s, m, h or d, such as 2h, at most 3650d.")
+    }
+    return seconds
+  }
+}
