@@ -114,6 +114,16 @@ struct DiagnosisTests {
       ])
   }
 
+  @Test("Early deletions from the trash get a remark")
+  func earlyDeletions() {
+    let time = Timestamp(nanoseconds: 0)
+    let diagnosis = Self.diagnosis(Self.members()) { facts in
+      facts.earlyDeletions = [EarlyDeletions(directory: "/", itemCount: 3, lastTime: time)]
+    }
+    let problem = "the cluster of / deleted 3 items from the trash early to make room, most recently at "
+    self.expect(diagnosis, [(.info, problem + Format.time(time))])
+  }
+
   @Test("A healthy domain gets one line with its size")
   func well() {
     let site = (1...3).map { Self.process(Self.status($0, in: "/site")) }

@@ -33,7 +33,7 @@ public struct FileWriter: Sendable {
   }
 
   /// Adds zeros without sending them. The process stores them as a hole. Only for
-  /// ``Client/writeCopy(to:mode:modified:_:)``.
+  /// ``Client/writeCopy(to:mode:modified:expectedByteCount:_:)``.
   package func writeHole(byteCount: UInt64) async throws { try await self.send(Data(), zeros: byteCount) }
 
   /// Sends one message.
@@ -75,7 +75,21 @@ extension Client {
     to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644, modified: Timestamp? = nil,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
-    try await self.writeParts(to: path, writeMode, mode: mode, modified: modified, isRestartable: false, body)
+    try await self.write(to: path, writeMode, mode: mode, modified: modified, expectedByteCount: nil, body)
+  }
+
+  /// Writes a file with the bytes that `body` sends, and announces their number.
+  ///
+  /// - Parameter expectedByteCount: the size of the file; nil if it is unknown. If space is short, the cluster deletes
+  ///   items in the trash only if this many bytes fit then. Without a size, or beyond it, the write displaces only the
+  ///   caller's own items. A wrong size is not an error.
+  @discardableResult
+  public func write(
+    to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644, modified: Timestamp? = nil,
+    expectedByteCount: UInt64?, _ body: @Sendable @escaping (FileWriter) async throws -> Void
+  ) async throws -> FileInfo {
+    try await self.writeParts(
+      to: path, writeMode, mode: mode, modified: modified, byteCount: expectedByteCount, isRestartable: false, body)
   }
 
   /// Replaces a file only if it has not changed since it was read: neither its content, nor the file that the path
@@ -90,9 +104,21 @@ extension Client {
     to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
+    try await self.write(to: path, replacing: former, modified: modified, expectedByteCount: nil, body)
+  }
+
+  /// Replaces a file only if it has not changed since it was read, and announces the new size.
+  ///
+  /// See ``write(to:replacing:modified:_:)`` and ``write(to:_:mode:modified:expectedByteCount:_:)``.
+  @discardableResult
+  public func write(
+    to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil, expectedByteCount: UInt64?,
+    _ body: @Sendable @escaping (FileWriter) async throws -> Void
+  ) async throws -> FileInfo {
     do {
       return try await self.writeParts(
-        to: path, .replace, mode: 0o644, modified: modified, isRestartable: false, apply: former.apply, body)
+        to: path, .replace, mode: 0o644, modified: modified, byteCount: expectedByteCount, isRestartable: false,
+        apply: former.apply, body)
     } catch let error as BlocktreeError where CopyWriteMode.isUnsupported(error) {
       throw BlocktreeError(
         code: .unimplemented,
@@ -129,14 +155,15 @@ extension Client {
 
   /// Writes a whole file that can have holes, and replaces an existing file of that name.
   ///
+  /// - Parameter expectedByteCount: the size without holes, if it is known.
   /// - Throws: if the process is of an earlier release, an error for which ``CopyWriteMode/isUnsupported(_:)`` is true.
   ///   Other write modes must not have holes, because an early release leaves them out without an error.
   package func writeCopy(
-    to path: String, mode: FileMode, modified: Timestamp?,
+    to path: String, mode: FileMode, modified: Timestamp?, expectedByteCount: UInt64? = nil,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
     try await self.writeParts(
-      to: path, .replace, mode: mode, modified: modified, isRestartable: false,
+      to: path, .replace, mode: mode, modified: modified, byteCount: expectedByteCount, isRestartable: false,
       apply: CopyWriteMode(takesName: true).apply, body)
   }
 
@@ -160,22 +187,27 @@ extension Client {
     if bytes.count <= Self.transferByteCountMax {
       return try await self.writeBytes(bytes, to: path, writeMode, mode: mode, modified: modified)
     }
-    return try await self.writeParts(to: path, writeMode, mode: mode, modified: modified, isRestartable: true) {
+    return try await self.writeParts(
+      to: path, writeMode, mode: mode, modified: modified, byteCount: UInt64(bytes.count), isRestartable: true
+    ) {
       try await $0.write(bytes)
     }
   }
 
   /// - Parameters:
+  ///   - byteCount: the size to announce, without holes; nil if it is unknown.
   ///   - isRestartable: whether `body` may be called again, and then starts from the first byte.
   ///   - apply: sets further fields of the request.
   func writeParts(
-    to path: String, _ writeMode: WriteMode, mode: FileMode, modified: Timestamp?, isRestartable: Bool,
+    to path: String, _ writeMode: WriteMode, mode: FileMode, modified: Timestamp?, byteCount: UInt64?,
+    isRestartable: Bool,
     apply: (inout Blocktree_V1_WriteHeader) -> Void = { _ in },
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
     let path = try self.treePath(path)
     var header = Blocktree_V1_WriteHeader(path, writeMode, mode: mode, modified: modified)
     apply(&header)
+    if let byteCount { header.announcedByteCount = byteCount }
     header.replacedToTrash = self.core.configuration.keepsReplacedFiles
     let keptSeconds = self.core.trashRetentionSeconds
     if keptSeconds > 0, header.writeMode != .append, header.writeMode != .atOffset {

@@ -214,6 +214,11 @@ public struct FilesystemStatus: Hashable, Sendable {
   /// The limits on space that cover the path or the caller, innermost directory first. Processes of earlier releases
   /// report none.
   public var limits: [SpaceLimit] = []
+  /// Number of items in the cluster's trash that were deleted early to make room. The count returns to 0 after seven
+  /// days without such a deletion.
+  public var earlyDeletedItemCount: UInt64 = 0
+  /// The time of the last of these deletions; nil if the count is 0.
+  public var lastEarlyDeletion: Timestamp?
 
   /// Bytes that can still be stored at the path: free bytes of the disk, or fewer because of a limit.
   public var availableByteCount: UInt64 {

@@ -63,10 +63,10 @@ extension Client {
     do {
       do {
         info = try await self.sendLocalFile(
-          descriptor, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying)
+          descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying)
       } catch let error as BlocktreeError where copying != nil && CopyWriteMode.isUnsupported(error) {
         info = try await self.sendLocalFile(
-          descriptor, to: path, writeMode, mode: mode, modified: kept?.modified, options, nil)
+          descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, nil)
       }
     } catch {
       await uploaded.restoreFormerPermissions(at: path, self)
@@ -81,13 +81,22 @@ extension Client {
   }
 
   private func sendLocalFile(
-    _ descriptor: LocalDescriptor, to path: String, _ writeMode: WriteMode, mode: FileMode, modified: Timestamp?,
+    _ descriptor: LocalDescriptor, _ description: LocalFile.Description, to path: String, _ writeMode: WriteMode,
+    mode: FileMode, modified: Timestamp?,
     _ options: CopyOptions, _ copying: CopyWriteMode?
   ) async throws -> FileInfo {
     let eventLoop = self.core.executor.eventLoop
     let isSeekable = lseek(descriptor.value, 0, SEEK_CUR) >= 0
+    var byteCount: UInt64? = description.kind == .file ? description.size : nil
+    if copying != nil, description.isSparse {
+      let directory: String = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
+      let sectorSize = UInt64(max((try? await self.statFilesystem(directory).sectorSize) ?? 4_096, 1))
+      byteCount = try await LocalFile.onThread {
+        LocalFile.storedByteCount(descriptor.value, size: description.size, sectorSize: sectorSize)
+      }
+    }
     return try await self.writeParts(
-      to: path, writeMode, mode: mode, modified: modified, isRestartable: isSeekable,
+      to: path, writeMode, mode: mode, modified: modified, byteCount: byteCount, isRestartable: isSeekable,
       apply: { copying?.apply(to: &$0) }
     ) { file in
       // Read by offset, because an earlier attempt may still be reading from the descriptor.
@@ -105,6 +114,7 @@ extension Client {
     fromDescriptor descriptor: Int32, to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644,
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
+    let size: UInt64? = try await LocalFile.onThread { LocalFile.remainingByteCount(descriptor) }
     var source = LocalFileSource(
       descriptor: LocalDescriptor(descriptor, isOwned: false), from: nil, on: self.core.executor.eventLoop)
     var head: [DataWithTrailingHole] = []
@@ -120,7 +130,9 @@ extension Client {
       byteCount += piece.data.count
     }
     let (begun, rest) = (head, source)
-    return try await self.writeParts(to: path, writeMode, mode: mode, modified: nil, isRestartable: false) { file in
+    return try await self.writeParts(
+      to: path, writeMode, mode: mode, modified: nil, byteCount: size, isRestartable: false
+    ) { file in
       try await file.send(begun, from: rest, keepsHoles: false, progress: progress)
     }
   }

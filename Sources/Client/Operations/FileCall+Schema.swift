@@ -122,7 +122,12 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
   }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
-    .info(try await connection.filesystem.write(options: options) { try await $0.write(self) }.info)
+    let response = try await connection.filesystem.write(options: options) { stream in
+      var request = self
+      request.header.announcedByteCount = UInt64(self.data.count)
+      try await stream.write(request)
+    }
+    return .info(response.info)
   }
 }
 

@@ -5,6 +5,7 @@ package blocktree
 import (
 	"context"
 	"io"
+	"io/fs"
 
 	"example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc/codes"
@@ -57,7 +58,7 @@ func (c *Client) upload(
 
 // send sends the whole file to one process, and then stores the id of the operation in sent.
 func send(
-	ctx context.Context, a *attempt, source io.Reader, sent **blocktreev1.OperationId,
+	ctx context.Context, a *attempt, source *repeatedSource, sent **blocktreev1.OperationId,
 ) (*blocktreev1.WriteResponse, error) {
 	// Ends the stream if the source fails: then nothing is written.
 	ctx, cancel := context.WithCancel(ctx)
@@ -69,6 +70,7 @@ func send(
 	a.isSent = true
 	header := &blocktreev1.WriteHeader{
 		Path: a.path, WriteMode: blocktreev1.WriteMode_WRITE_MODE_REPLACE, Operation: a.id, IsFirstAttempt: a.id != *sent,
+		AnnouncedByteCount: source.byteCount,
 	}
 	message := &blocktreev1.WriteRequest{Header: header}
 	for {
@@ -95,6 +97,8 @@ type repeatedSource struct {
 	source io.Reader
 	seeker io.Seeker
 	start  int64
+	// The expected length; nil if it is unknown.
+	byteCount *uint64
 	// Without a seeker: what was read, until that is too much.
 	kept     []byte
 	isTooFar bool
@@ -111,7 +115,26 @@ func newRepeatedSource(source io.Reader) *repeatedSource {
 			result.seeker, result.start = seeker, start
 		}
 	}
+	if length := remainingLength(source, result.start); length >= 0 {
+		byteCount := uint64(length)
+		result.byteCount = &byteCount
+	}
 	return result
+}
+
+// remainingLength returns the length of a source from its present position on; negative if it is unknown.
+func remainingLength(source io.Reader, position int64) int64 {
+	switch source := source.(type) {
+	case interface{ Len() int }:
+		return int64(source.Len())
+	case *io.SectionReader:
+		return source.Size() - position
+	case fs.File:
+		if info, err := source.Stat(); err == nil && info.Mode().IsRegular() {
+			return info.Size() - position
+		}
+	}
+	return -1
 }
 
 // restart has the next Read begin anew.

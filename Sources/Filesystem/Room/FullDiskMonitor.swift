@@ -11,8 +11,6 @@ final class FullDiskMonitor: Sendable {
   private let pause: Mutex<(usedByteCount: UInt64, expiry: ContinuousClock.Instant)?> = Mutex(nil)
 
   private static let pauseDuration: Duration = .seconds(600)
-  /// How long to wait for the store, which frees a large file in the background.
-  private static let freeingTimeout: Duration = .seconds(3)
   private static let pollInterval: Duration = .milliseconds(20)
 
   /// Whether the disk has refused changes that did not come from this filesystem service.
@@ -33,8 +31,10 @@ final class FullDiskMonitor: Sendable {
   }
 
   /// Waits until less space is in use than before some deletions. Pauses further deletions if that does not happen.
-  func confirmFreedSpace(of member: SectorCluster, usedBefore: UInt64) async {
-    let deadline: ContinuousClock.Instant = .now + Self.freeingTimeout
+  ///
+  /// - Parameter timeout: how long to wait for the store, which frees a large file in the background.
+  func confirmFreedSpace(of member: SectorCluster, usedBefore: UInt64, timeout: Duration = .seconds(3)) async {
+    let deadline: ContinuousClock.Instant = .now + timeout
     while case let used = member.status().usedBytes, used >= usedBefore {
       // Other changes may have taken the space. If so, the next removal of a file ends the pause.
       if .now >= deadline { return self.pause.withLock { $0 = (used, .now + Self.pauseDuration) } }

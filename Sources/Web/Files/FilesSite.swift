@@ -173,9 +173,14 @@ extension Client {
       try willStore()
     }
     return switch writing {
-    case .replacing: try await self.write(to: path, .replace, mode: mode, modified: modified, body)
-    case .creating: try await self.write(to: path, .create, mode: mode, modified: modified, body)
-    case .replacingUnchanged(let former): try await self.write(to: path, replacing: former, modified: modified, body)
+    case .replacing:
+      try await self.write(
+        to: path, .replace, mode: mode, modified: modified, expectedByteCount: content.byteCount, body)
+    case .creating:
+      try await self.write(
+        to: path, .create, mode: mode, modified: modified, expectedByteCount: content.byteCount, body)
+    case .replacingUnchanged(let former):
+      try await self.write(to: path, replacing: former, modified: modified, expectedByteCount: content.byteCount, body)
     }
   }
 }

@@ -252,8 +252,8 @@ struct UploadCopy: Sendable {
     }
   }
 
-  /// Refuses a file that is larger than a whole limit on space. A large file arrives in parts, so the cluster would
-  /// delete the trash to make room for the first parts, and then refuse the rest.
+  /// Refuses a file that is larger than a whole limit on space. This saves the transfer, and a cluster of an
+  /// earlier release would delete the trash for the first parts, and then refuse the rest.
   private func requireSizeWithinLimits(_ item: Item) async throws {
     let size = item.description.size
     guard item.description.kind == .file, !item.description.isSparse, size > Self.singleCommitByteCountMax,

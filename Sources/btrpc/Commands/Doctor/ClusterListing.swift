@@ -43,6 +43,17 @@ extension ClusterListing<SpaceLimit> {
   }
 }
 
+extension ClusterListing<EarlyDeletions> {
+  /// Lists the recent early deletions of the clusters that serve the directories.
+  static func earlyDeletions(in directories: [String], _ client: Client) async -> Self {
+    await Self(of: "early deletions from the trash", in: directories) { directory in
+      let status = try await client.statFilesystem(directory)
+      guard let time = status.lastEarlyDeletion else { return [] }
+      return [EarlyDeletions(directory: directory, itemCount: status.earlyDeletedItemCount, lastTime: time)]
+    }
+  }
+}
+
 extension ClusterListing<BackgroundTask> {
   /// Lists the background tasks of the clusters that serve the directories: each task once, the oldest first.
   package static func tasks(in directories: [String], _ client: Client) async -> Self {

@@ -196,6 +196,18 @@ extension Diagnosis {
     }
   }
 
+  /// Clusters that could not keep removed files for their full time. These are remarks, because no write has failed.
+  static func earlyDeletions(_ facts: DomainFacts) -> [Finding] {
+    facts.earlyDeletions.map { deletions -> Finding in
+      let items: String = deletions.itemCount == 1 ? "1 item" : "\(Format.grouped(deletions.itemCount)) items"
+      return Finding(
+        .info, [deletions.directory],
+        "the cluster of \(deletions.directory) deleted \(items) from the trash early to make room, "
+          + "most recently at \(Format.time(deletions.lastTime))",
+        "remove files, raise limits on space, or add disk space", "btrpc df \(ShellWord.quoted(deletions.directory))")
+    }
+  }
+
   // MARK: Tasks
 
   /// How long a new task may remain without progress, in seconds.

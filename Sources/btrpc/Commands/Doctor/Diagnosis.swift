@@ -84,6 +84,7 @@ package struct Diagnosis: Sendable {
       ("operating.md#renew-certificates", self.certificates(facts)),
       ("disks.md#a-full-disk", self.disks(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
+      ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
       ("backups.md#when-something-is-wrong", self.backups(facts)),
       ("reads.md", self.wrongClocks(facts)),
       ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),

@@ -56,10 +56,12 @@ struct DomainExamination: Sendable {
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
+    async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
     facts.spaceLimits = await spaceLimits.items ?? []
-    omissions += await spaceLimits.omissions + tasks.omissions
+    facts.earlyDeletions = await deletions.items ?? []
+    omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
     } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {

@@ -76,6 +76,7 @@ package struct DomainFacts: Sendable {
   package var tasks: [BackgroundTask]? = []
   /// The limits on space that the caller may list.
   package var spaceLimits: [SpaceLimit] = []
+  package var earlyDeletions: [EarlyDeletions] = []
   /// The profile's scheduled backups with their last known state; nil if they cannot be read.
   package var backups: [BackupPlan]?
   /// Why the domain's DNS name cannot be used; nil if it can be, or if a process answers without it.

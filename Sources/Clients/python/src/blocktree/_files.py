@@ -4,6 +4,8 @@
 from __future__ import annotations
 
 import io
+import os
+import stat
 import threading
 from collections.abc import Iterable, Iterator
 from typing import Any, BinaryIO, Union
@@ -59,6 +61,21 @@ def cut(parts: Iterable[bytes], size: int) -> Iterator[bytes]:
             start = end
     if buffer:
         yield bytes(buffer)
+
+
+def remaining_length(source: Any) -> int | None:
+    """The number of bytes that a source will yield; None if only reading it can tell."""
+    parts = source if isinstance(source, (list, tuple)) else [source]
+    if all(isinstance(part, (bytes, bytearray, memoryview)) for part in parts):
+        return sum(memoryview(part).nbytes for part in parts)
+    if isinstance(source, io.BytesIO):
+        return max(len(source.getvalue()) - source.tell(), 0)
+    # Other objects with a descriptor, such as a GzipFile, do not yield the bytes of that file.
+    if isinstance(getattr(source, "raw", source), io.FileIO):
+        status = os.fstat(source.fileno())
+        if stat.S_ISREG(status.st_mode) and source.seekable():
+            return max(status.st_size - source.tell(), 0)
+    return None
 
 
 class SourceFailed(Exception):
@@ -166,6 +183,7 @@ class Upload:
 def write(router: Router, timeout: float, path: str, source: Source, header: fs.WriteHeader) -> fs.FileInfo:
     """Writes a whole file. The old content stays until this returns."""
     upload = Upload(source)
+    length = remaining_length(source)
     if not upload.is_repeatable:
         path = settle(router, timeout, path)
 
@@ -176,6 +194,8 @@ def write(router: Router, timeout: float, path: str, source: Source, header: fs.
         nonlocal sent
         message = fs.WriteHeader(path=path, operation=operation, is_first_attempt=operation is not sent)
         message.MergeFrom(header)
+        if length is not None:
+            message.announced_byte_count = length
         try:
             return upload.send(connection, message)
         finally:

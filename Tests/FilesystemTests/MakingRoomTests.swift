@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Inodes
+import SectorStore
+import Sectors
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("Making room in the trash")
+struct MakingRoomTests {
+  private static let ann: OperationContext = OperationContext(caller: .principal(path("/ann")))
+  private static let bob: OperationContext = OperationContext(caller: .principal(path("/bob")))
+
+  /// The limited directory `/home`, in which all users may write. Sizes are in sectors; a piece of an upload has 512.
+  private struct Home {
+    let group: SectorCluster
+    let filesystem: Filesystem
+
+    static func with(limit: UInt64, _ body: (Home) async throws -> Void) async throws {
+      try await InProcessDomain.with { domain in
+        try await domain.withGroup { group in
+          try await group.allowLargeDirectories()
+          let filesystem = try await domain.filesystem(group)
+          let directory = try await filesystem.makeDirectory("/home", mode: 0o777)
+          var change = AttributeChange()
+          change.trash = try TrashRule(keptSeconds: 86_400)
+          _ = try await filesystem.setAttributes(path("/home"), follow: true, change, filesystem.asOwner)
+          try await group.setQuota(below: directory.fileID, path: path("/home"), limit: limit * 4_096)
+          while group.store.hasUncountedQuotas { try await group.countNextInodesForQuotas() }
+          try await body(Home(group: group, filesystem: filesystem))
+        }
+      }
+    }
+
+    static func bytes(_ size: Int) -> [UInt8] { [UInt8](repeating: 5, count: size * 4_096) }
+
+    func limit(owner: String, to size: UInt64) async throws {
+      try await self.group.setQuota(ofOwner: path(owner), limit: size * 4_096)
+      while self.group.store.hasUncountedQuotas { try await self.group.countNextInodesForQuotas() }
+    }
+
+    @discardableResult
+    func put(_ name: String, _ size: Int, by request: OperationContext) async throws -> FileID {
+      try await self.filesystem.put("/home/\(name)", Self.bytes(size), mode: 0o666, as: request).fileID
+    }
+
+    func discard(_ name: String, by request: OperationContext) async throws {
+      _ = try await self.filesystem.remove(path("/home/\(name)"), expecting: .any, keeping: .withContents, request)
+    }
+
+    func addItem(_ name: String, _ size: Int, by request: OperationContext) async throws {
+      try await self.put(name, size, by: request)
+      try await self.discard(name, by: request)
+    }
+
+    /// Uploads the file `new`. Returns false if a limit refuses it.
+    func upload(_ size: Int, announcing announced: Int?, by request: OperationContext = bob) async throws -> Bool {
+      var upload = try await self.filesystem.beginUpload(
+        path("/home/new"), mode: Mode(truncating: 0o644), mustBeNew: false, request)
+      upload.announcedByteCount = announced.map { UInt64(clamping: Int128($0) * 4_096) }
+      do {
+        try await upload.append(Self.bytes(size))
+        _ = try await upload.finish(modified: nil)
+        return true
+      } catch FilesystemError.sector(.quotaExceeded) {
+        await upload.abandon()
+        return false
+      }
+    }
+
+    func items() async throws -> [String] {
+      let directory = try await self.filesystem.stat(path("/home"), follow: true, for: InProcessDomain.owner)
+      let state = try #require(try await self.filesystem.locateInode(directory.fileID)).state
+      let entries = try await self.filesystem.newestEntries(in: state) { $0.name.isInTrash } ?? []
+      return entries.compactMap { TrashName($0.name)?.original.description }.sorted()
+    }
+  }
+
+  @Test("The writer's own items go first, and early deletions are counted")
+  func ownItemsFirst() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.addItem("ann", 4, by: Self.ann)
+      try await home.addItem("bob", 4, by: Self.bob)
+      #expect(EarlyDeletionRecord(recentIn: home.filesystem) == nil)
+      #expect(try await home.upload(5, announcing: 5))
+      #expect(try await home.items() == ["ann"])
+      #expect(try await home.upload(10, announcing: 10))
+      #expect(EarlyDeletionRecord(recentIn: home.filesystem)?.itemCount == 2)
+    }
+  }
+
+  @Test("A long upload displaces other owners' items only if its announced length fits")
+  func announcedLength() async throws {
+    try await Home.with(limit: 700) { home in
+      try await home.addItem("ann", 300, by: Self.ann)
+      for announced in [nil, 1, 701, Int.max] {
+        #expect(try await !home.upload(701, announcing: announced))
+        #expect(try await home.items() == ["ann"])
+      }
+      #expect(try await home.upload(700, announcing: 700))
+    }
+  }
+
+  @Test("Data that is announced but not sent displaces nothing")
+  func shorterThanAnnounced() async throws {
+    try await Home.with(limit: 800) { home in
+      for name in ["a", "b", "c"] { try await home.addItem(name, 100, by: Self.ann) }
+      #expect(try await home.upload(600, announcing: 800))
+      #expect(try await home.items().count == 2)
+    }
+  }
+
+  @Test("Nothing is deleted for one limit if another one refuses the write", arguments: ["/ann", "/bob"])
+  func severalLimits(owner: String) async throws {
+    try await Home.with(limit: 700) { home in
+      try await home.addItem("item", 300, by: home.filesystem.asOwner)
+      // The upload belongs to Bob until it replaces Ann's file.
+      try await home.put("new", 1, by: Self.ann)
+      try await home.limit(owner: owner, to: 550)
+      #expect(try await !home.upload(600, announcing: 600))
+      #expect(try await home.items() == ["item"])
+    }
+  }
+
+  @Test("A write in place displaces only the writer's own items")
+  func inPlace() async throws {
+    try await Home.with(limit: 9) { home in
+      try await home.addItem("ann", 4, by: Self.ann)
+      try await home.addItem("bob", 4, by: Self.bob)
+      try await home.put("log", 1, by: Self.bob)
+      _ = try await home.filesystem.write(Home.bytes(4)[...], to: path("/home/log"), at: nil, Self.bob)
+      await #expect(throws: FilesystemError.self) {
+        _ = try await home.filesystem.write(Home.bytes(1)[...], to: path("/home/log"), at: nil, Self.bob)
+      }
+      #expect(try await home.items() == ["ann"])
+    }
+  }
+
+  @Test("A writer's new version does not displace another owner's item")
+  func newVersion() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.addItem("ann", 4, by: Self.ann)
+      try await home.put("new", 4, by: Self.bob)
+      var request = Self.bob
+      request.replacementTrashPolicy = .filesAndEmptyDirectories
+      #expect(try await home.upload(4, announcing: 4, by: request))
+      #expect(try await home.items() == ["ann"])
+    }
+  }
+
+  @Test("A removed directory is protected by the files in it, and is not the writer's own if one of them is not")
+  func removedDirectory() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.filesystem.makeDirectory("/home/tree", mode: 0o777)
+      var request = home.filesystem.asOwner
+      let file = try await home.put("tree/file", 8, by: Self.ann)
+      try await home.discard("tree", by: request)
+      #expect(try await !home.upload(4, announcing: nil, by: request))
+      request.protectedFile = file
+      #expect(try await !home.upload(4, announcing: 4, by: request))
+      #expect(try await home.items() == ["tree"])
+      #expect(try await home.upload(4, announcing: 4))
+    }
+  }
+
+  @Test("An item that frees nothing stays, although later items are deleted")
+  func uselessItem() async throws {
+    try await Home.with(limit: 10) { home in
+      let file = try await home.put("open", 4, by: Self.bob)
+      try await home.discard("open", by: Self.bob)
+      try await home.addItem("closed", 4, by: Self.ann)
+      try await home.group.keepOpen([OpenInode(file, opening: .random())], closed: [])
+      #expect(try await home.upload(4, announcing: 4))
+      #expect(try await home.items() == ["open"])
+    }
+  }
+
+  @Test("A search that times out plans no deletions")
+  func timeout() async throws {
+    try await Home.with(limit: 10) { home in
+      for name in ["a", "b"] { try await home.addItem(name, 4, by: Self.ann) }
+      var shortage = Shortage()
+      shortage.set(.disk, missing: 1)
+      for (seconds, stepCount) in [(0, nil), (600, 1)] as [(Int, Int?)] {
+        let maker = RoomMaker(filesystem: home.filesystem, member: home.group, timeout: .seconds(seconds))
+        var planner = EvictionPlanner(maker, RoomRequest(writer: nil, reach: .allItems), shortage)
+        let steps = try await planner.plan()
+        #expect(steps?.count == stepCount)
+      }
+    }
+  }
+
+  @Test("Nothing is deleted for a full disk while a snapshot is open, or after deleting has freed nothing")
+  func heldSpace() async throws {
+    try await Home.with(limit: 10) { home in
+      let monitor = home.filesystem.fullDisk
+      let snapshot = try await home.group.store.snapshot()
+      #expect(!monitor.canFreeSpace(of: home.group))
+      snapshot.close()
+      #expect(monitor.canFreeSpace(of: home.group))
+      await monitor.confirmFreedSpace(of: home.group, usedBefore: 0, timeout: .zero)
+      #expect(!monitor.canFreeSpace(of: home.group))
+    }
+  }
+
+  @Test("Of very many items, the oldest are retained")
+  func manyItems() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      let entry = DirectoryEntry(name: try PathComponent("item"), fileID: .rootDirectory, type: .file, key: nil)
+      var items = OldestTrashItems()
+      for time in (0...Int64(2 * OldestTrashItems.countMax)).reversed() {
+        items.add(.init(entry: entry, directory: filesystem.homeDirectory, removalTime: time))
+      }
+      #expect(items.oldest.prefix(3).map(\.removalTime) == [0, 1, 2] && !items.retainsAllAddedItems)
+    }
+  }
+}
