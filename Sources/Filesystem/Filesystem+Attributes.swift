@@ -110,7 +110,7 @@ extension Filesystem {
     } catch {
       throw FilesystemError(error, sectorSize: self.sectors.sectorSize)
     }
-    let trash = self.trashUsage
+    let trash = self.trashKeeper.usage
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
       usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(self.sectors.sectorSize),

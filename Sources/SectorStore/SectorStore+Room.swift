@@ -22,6 +22,9 @@ extension SectorStore {
   /// How many changes were refused since the start because the disk had no space for them.
   package var spaceRefusalCount: Int { self.spaceRefusals.load(ordering: .relaxed) }
 
+  /// Whether a snapshot is open. Removing data that it contains frees no space until it is closed.
+  package var hasOpenSnapshot: Bool { self.live.state.withLock { $0.hasOpenSnapshot } }
+
   package var diskSpaceStatus: DiskSpaceStatus {
     DiskSpaceStatus(
       freeBytes: (try? self.files.freeBytes(self.directory)) ?? 0, reserveBytes: self.reserve.byteCount,

@@ -167,7 +167,9 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     let isAboutOpenFiles = !request.opened.isEmpty || !request.closed.isEmpty
     if isAboutOpenFiles { try await self.updateOpenFiles(request, for: caller) }
     let lost = holders.isEmpty && isAboutOpenFiles ? [] : try await self.cluster.renewLocksReturningLost(of: holders)
+    let notOpen = try await self.filesNotOpen(request.queried, for: caller)
     return .with {
+      $0.notOpen = notOpen.map(\.message)
       $0.lost = lost.map { Data($0.bytes) }
       $0.leaseMs = LockLimits.lease.milliseconds
     }
@@ -181,6 +183,15 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     guard self.cluster.isClusterWideFilesystemService(caller) else { throw SectorError.permissionDenied }
     try await self.cluster.setTask(request.id, Array(request.value))
     return .init()
+  }
+
+  private func filesNotOpen(_ queried: [Blocktree_V1_FileId], for caller: VerifiedCredential) async throws -> [FileID] {
+    if queried.isEmpty { return [] }
+    guard self.cluster.isClusterWideFilesystemService(caller) else { throw SectorError.permissionDenied }
+    guard queried.count <= LockLimits.renewedHoldersMax else {
+      throw SectorError.tooLarge("queried", limit: LockLimits.renewedHoldersMax, found: queried.count)
+    }
+    return try await self.cluster.filesNotOpen(among: queried.map { try FileID(schema: $0, field: "queried") })
   }
 
   private func updateOpenFiles(_ request: Blocktree_V1_KeepLocksRequest, for caller: VerifiedCredential) async throws {

@@ -314,6 +314,10 @@ struct GatedVolume: Volume {
     try self.gate.reach()
     try await self.base.keepOpen(opened, closed: closed, for: self.caller)
   }
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+    try self.gate.reach()
+    return try await self.base.filesNotOpen(among: files)
+  }
   func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
     guard let owner = self.base.sessionOwner(owner, actedForBy: self.caller) else { throw .permissionDenied }
     try await self.base.openSession(owner: owner, adopting: session)

@@ -62,11 +62,12 @@ struct MakingRoomTests {
       var upload = try await self.filesystem.beginUpload(
         path("/home/new"), mode: Mode(truncating: 0o644), mustBeNew: false, request)
       upload.announcedByteCount = announced.map { UInt64(clamping: Int128($0) * 4_096) }
-      do {
+      do throws(FilesystemError) {
         try await upload.append(Self.bytes(size))
         _ = try await upload.finish(modified: nil)
         return true
-      } catch FilesystemError.sector(.quotaExceeded) {
+      } catch {
+        guard case .sector(.quotaExceeded) = error else { throw error }
         await upload.abandon()
         return false
       }

@@ -24,6 +24,7 @@ final class FullDiskMonitor: Sendable {
 
   /// Whether deleting files can be expected to free space. A snapshot holds the files that existed when it began.
   func canFreeSpace(of member: SectorCluster) -> Bool {
+    if member.store.hasOpenSnapshot { return false }
     guard let pause = self.pause.withLock({ $0 }) else { return true }
     guard pause.expiry <= .now || member.status().usedBytes < pause.usedByteCount else { return false }
     self.pause.withLock { $0 = nil }

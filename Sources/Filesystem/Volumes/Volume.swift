@@ -66,6 +66,9 @@ package protocol Volume: Sendable {
   /// Tells the cluster which files are open at this process; see ``SectorCluster/keepOpen(_:closed:)``. Repeat this
   /// well within `LockLimits.lease`, for at most `LockLimits.renewedHoldersMax` files in a call.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError)
+  /// The files that no client has open, of at most `LockLimits.renewedHoldersMax`. Empty if the leader runs a release
+  /// that cannot tell.
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]
   /// The disk usage of the member that answers.
   func usage() async throws(SectorError) -> VolumeUsage
   /// The format level of the cluster, as far as the answering member has applied its log. It never falls.

@@ -176,6 +176,10 @@ struct WriteForwardingVolume: Volume {
     }
   }
 
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+    try await self.performHereOrAtLeader { volume throws(SectorError) in try await volume.filesNotOpen(among: files) }
+  }
+
   func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
     let refusal: SectorError
     do throws(SectorError) { return try await self.own.setTask(id, value) } catch {

@@ -651,6 +651,8 @@ struct AppliedState: Sendable {
 
   // MARK: Snapshots
 
+  var hasOpenSnapshot: Bool { !self.snapshotHolds.isEmpty }
+
   /// Prevents the reuse of slots that the index refers to, now or before ``noteSnapshotRowsFixed(_:)``.
   mutating func beginSnapshotHold(keepsLog: Bool) -> SnapshotHolds.ID {
     var slots = self.slotsFreedByNextCheckpoint
