@@ -106,6 +106,8 @@ struct Edit: Sendable {
   var leaseHolder: LeaseHolderID?
   /// The items in the trash that the commit may displace; nil for the default of ``effectiveRoomRequest``.
   var roomRequest: RoomRequest?
+  /// Whether the edit adds items to the trash that a retry can leave out. They must not displace other owners' items.
+  var addsOptionalItems: Bool = false
   /// The new keys of directories and files that this edit rekeys.
   private var newKeys: [FileID: FileKey] = [:]
   /// Sessions of the completed operations, with their owners.
@@ -139,6 +141,7 @@ struct Edit: Sendable {
   var effectiveRoomRequest: RoomRequest {
     var request =
       self.roomRequest ?? RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .allItems)
+    if self.addsOptionalItems, request.reach == .allItems { request.reach = .ownItems }
     request.protectedFiles.formUnion(self.drafts.keys)
     request.protectedFiles.formUnion(self.directories.keys)
     request.protectedFiles.formUnion(self.recordsRead.keys)

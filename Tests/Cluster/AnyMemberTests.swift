@@ -78,6 +78,33 @@ struct AnyMemberTests {
     return nil
   }
 
+  @Test("a follower makes room with closed files in the trash, and leaves open ones")
+  func makingRoom() async throws {
+    try await EmbeddedCluster.with(3) { cluster in
+      try await cluster.withClient { client in
+        try await client.makeDirectory("/home")
+        try await client.setAttributes("/home", AttributeChanges(trash: .kept(seconds: 86_400)))
+        try await eventually("the format allows limits") { (try? await client.cluster.raiseFormatLevel()) != nil }
+        try await client.cluster.setSpaceLimit(below: "/home", to: 8_192)
+        try await eventually("the limit applies") { try await client.cluster.spaceLimits().first?.isCounting == false }
+        let paths: [String] = ["/home/open", "/home/closed"]
+        for path in paths { try await client.writeBytes([UInt8](repeating: 1, count: 100), to: path) }
+        try await client.withOpenFile("/home/open") { _ in
+          for path in paths { _ = try await client.discard(path) }
+          try await cluster.withConnection(to: (try await cluster.leader() + 1) % cluster.count) { connection in
+            let header = Blocktree_V1_WriteHeader.with { ($0.path, $0.writeMode) = ("/home/new", .replace) }
+            _ = try await Self.retrying("the file is stored") {
+              try await Files.Client(wrapping: connection.client).write {
+                try await $0.write(.with { $0.header = header })
+              }
+            }
+          }
+        }
+        #expect(try await client.trash(of: "/home").compactMap(\.trash?.originalName) == ["open"])
+      }
+    }
+  }
+
   // MARK: Each operation
 
   @Test("each member performs a change once, and the other members recognize a retry")

@@ -73,18 +73,13 @@ struct RoomMaker: Sendable {
       try await member.quotaGrowth(storing: commit.records, removing: removals)
     }
     var demand = SpaceDemand(growth: growth, diskByteCount: needed)
-    var (whole, request) = (demand, request)
-    if let upload = request.upload {
-      let replaced = try await self.fileReplaced(by: upload)
-      if let piece = commit.records.first(where: { $0.fileID == upload.file }), piece.links.part.count == 0 {
-        whole.addRest(of: upload, after: piece, replacing: replaced)
-        // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
-        if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
-      }
-      // The new version is one of the writer's own items, so it goes before those of other owners.
-      if upload.canRetryWithoutVersion, replaced?.attributes.part.rules.owner == request.writer {
-        request.reach = .ownItems
-      }
+    var whole = demand
+    if let upload = request.upload, let piece = commit.records.first(where: { $0.fileID == upload.file }),
+      piece.links.part.count == 0
+    {
+      whole.addRest(of: upload, after: piece, replacing: try await self.fileReplaced(by: upload))
+      // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
+      if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
     }
     return try await self.evict(for: demand, of: whole, request, exceeding: quota)
   }

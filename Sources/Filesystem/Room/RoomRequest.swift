@@ -22,8 +22,6 @@ struct RoomRequest: Sendable {
     let remainingByteCount: UInt64
     /// Whether the upload fails if the replaced file cannot be kept.
     let mustKeepReplacedFile: Bool
-    /// Whether this commit keeps the replaced file, and is retried without it after a refusal.
-    let canRetryWithoutVersion: Bool
   }
 
   /// The principal whose items go first.
@@ -48,13 +46,13 @@ extension RoomRequest {
     }
     // After more data than announced, the length is unknown again.
     let remaining: UInt64? = announced.flatMap { $0 >= stored ? ($0 - stored) * sectorSize : nil }
-    self.init(writer: upload.request.caller.path, reach: remaining == nil ? .ownItems : .allItems)
+    self.init(
+      writer: upload.request.caller.path, reach: remaining == nil || upload.isOptionalOwnItem ? .ownItems : .allItems)
     self.protectedFiles = [upload.parent.fileID]
     if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
     let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
     self.upload = UploadPart(
       file: upload.fileID, directory: upload.parent, replacedName: upload.mustBeNew ? nil : upload.name,
-      remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired,
-      canRetryWithoutVersion: isLast && keepsVersion && !isRequired)
+      remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired)
   }
 }

@@ -85,7 +85,8 @@ final class Displacement: Sendable {
       await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
-        let copy = try await TrashCopy.make(of: entry, in: directory, self.filesystem, self.request)
+        let copy = try await TrashCopy.make(
+          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead, self.filesystem, self.request)
         self.state.withLock { $0.copy = copy }
       } catch {
         result = .failure(error)
@@ -119,7 +120,9 @@ final class Displacement: Sendable {
     _ history: inout FileHistory, of file: AttributesPart, _ rename: Filesystem.Rename, _ edit: inout Edit
   ) async throws(FilesystemError) {
     try await history.follow(rename, of: file, hasRoom: self.state.withLock { $0.mayMoveVersions }, &edit)
-    if !history.versions.isEmpty { self.state.withLock { $0.hasMovedVersions = true } }
+    if history.versions.isEmpty { return }
+    self.state.withLock { $0.hasMovedVersions = true }
+    if self.state.withLock({ $0.mayMoveVersions }) { edit.addsOptionalItems = true }
   }
 
   /// Removes a name. The caller must have checked the permissions.
@@ -261,6 +264,9 @@ final class Displacement: Sendable {
     // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
     if [.removal, .restoration].contains(self.retention.cause) { try await self.filesystem.trashKeeper.register() }
     self.state.withLock { $0.hasKeptFile = true }
+    if self.retention.mayDeleteInstead, draft.currentAttributes?.rules.owner == edit.caller.path {
+      edit.addsOptionalItems = true
+    }
     if fate == .keep { return Plan(name: name) }
     // The inode of an open file is better than no version, or than a copy that lacks the last writes.
     let needsCopy = file.hasOtherNames || retention.cause == .truncation

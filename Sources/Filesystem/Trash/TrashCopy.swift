@@ -16,7 +16,8 @@ struct TrashCopy: Sendable {
   ///
   /// - Throws: `keyOutdated` if the file was removed meanwhile.
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, _ filesystem: Filesystem, _ request: OperationContext
+    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ filesystem: Filesystem,
+    _ request: OperationContext
   ) async throws(FilesystemError) -> TrashCopy {
     let state = try await filesystem.state(of: entry)
     guard let known = try await filesystem.newestVersion(state),
@@ -25,6 +26,7 @@ struct TrashCopy: Sendable {
     else { throw .keyOutdated(entry.fileID) }
     upload.modificationTime = reader.info.modified
     upload.announcedByteCount = reader.info.size
+    upload.isOptionalOwnItem = isOptional && known.record.attributes.part.rules.owner == request.caller.path
     do throws(FilesystemError) {
       var offset: UInt64 = 0
       while offset < reader.info.size {

@@ -49,6 +49,8 @@ extension Filesystem {
     var modificationTime: Int128?
     /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
     package var announcedByteCount: UInt64?
+    /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
+    var isOptionalOwnItem: Bool = false
     /// How long the first path lookup stays usable, in nanoseconds.
     private static let pathLookupLifetime: Int64 = 500_000_000
     /// When the last piece was sealed, in nanoseconds since 1970 UTC.

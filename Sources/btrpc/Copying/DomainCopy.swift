@@ -251,13 +251,18 @@ struct CrossClusterMove: Sendable {
       do {
         // A write with holes would replace a file that is made meanwhile. So give the copy its name afterwards.
         return try await self.client.makeAndRename(destination, replaces: false) { beside in
-          try await self.client.writeCopy(to: beside.text, mode: mode, modified: modified) {
+          try await self.client.writeCopy(
+            to: beside.text, mode: mode, modified: modified,
+            expectedByteCount: info.size - min(info.holeByteCount, info.size)
+          ) {
             try await self.send(source, info, to: $0, keepsHoles: true)
           }
         }
       } catch let error as BlocktreeError where CopyWriteMode.isUnsupported(error) {}
     }
-    return try await self.client.write(to: destination.text, .create, mode: mode, modified: modified) {
+    return try await self.client.write(
+      to: destination.text, .create, mode: mode, modified: modified, expectedByteCount: info.size
+    ) {
       try await self.send(source, info, to: $0, keepsHoles: false)
     }
   }
