@@ -39,6 +39,17 @@ extension AccessRules {
     return rules.entries.count <= RecordLimits.accessEntriesMax ? rules : self.forOwnerAlone
   }
 
+  /// These rules, closed to every caller that a directory above keeps from reading the file.
+  package func limited(toReadersBelow directory: AccessRules) -> AccessRules {
+    var reaching = directory
+    reaching.mode = Mode(truncating: UInt32(directory.mode.rawValue & 0o111) << 2)
+    reaching.entries = directory.entries.map { AccessEntry($0.subject, $0.permission.contains(.execute) ? .read : []) }
+    // Permissions for a certain principal or group apply below a closed directory, too.
+    reaching.entries += (self.entries + [AccessEntry(.group(self.group), self.mode.group)])
+      .filter { $0.subject != .group(.root) && $0.permission.contains(.read) }
+    return self.limited(toReadersOf: reaching)
+  }
+
   private typealias Group = (path: TreePath, permission: Permission)
 
   /// The owning group, and the groups in the access list.

@@ -27,7 +27,8 @@ struct TrashRequestTests {
     let sibling = self.mounted(removal, hasSiblings: true)
     #expect(sibling.toTrash && sibling.keptSeconds == 60 && sibling.minimumAgeSeconds == 0)
     let directory = Blocktree_V1_RemoveRequest.with { $0.kind = .directory }
-    #expect(self.mounted(directory, hasSiblings: true) == directory)
+    let emptyDirectory = self.mounted(directory, hasSiblings: true)
+    #expect(!emptyDirectory.toTrash && emptyDirectory.keptSeconds == 0 && emptyDirectory.minimumAgeSeconds == 3_600)
 
     let rename = self.mounted(Blocktree_V1_RenameRequest())
     #expect(rename.replacedToTrash && rename.minimumAgeSeconds == 3_600 && rename.keptSeconds == 0)

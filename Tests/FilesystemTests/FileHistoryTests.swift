@@ -173,6 +173,19 @@ struct FileHistoryTests {
     }
   }
 
+  @Test("The drafts of a file stay closed when it leaves a closed directory")
+  func published() async throws {
+    try await self.with { ann, bob in
+      try await ann.filesystem.makeDirectory("/e/private", mode: 0o700, as: ann.request)
+      try await ann.save("/e/private/f", 1, 2)
+      try await ann.move("/e/private/f", "/e/f")
+      try await ann.save("/e/f", 3)
+      try await ann.move("/e/f", "/d/f")
+      #expect(try await ann.kept(of: "f") == [1, 2])
+      #expect(try await bob.kept() == [2])
+    }
+  }
+
   @Test("A former inode that gets the name back opens no versions")
   func formerInode() async throws {
     try await self.with { ann, bob in
@@ -192,6 +205,7 @@ struct FileHistoryTests {
       try await ann.save("/d/f", 1, 2, 3, 4, 5)
       if isAtLimit {
         try await ann.filesystem.group.setQuota(below: ann.stat("/e").fileID, path: path("/e"), limit: 3 * 4_096)
+        try await ann.filesystem.group.countAll()
       }
       try await ann.move("/d/f", isAtLimit ? "/e/f" : "/d/" + String(repeating: "x", count: 250))
       try await ann.save("/d/f", 6)

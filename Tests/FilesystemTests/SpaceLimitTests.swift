@@ -355,7 +355,7 @@ extension SectorCluster {
     try await self.countAll()
   }
 
-  fileprivate func countAll() async throws {
+  func countAll() async throws {
     while self.store.hasUncountedQuotas { try await self.countNextInodesForQuotas() }
   }
 }

@@ -69,28 +69,6 @@ extension Edit {
     let above = self.filesystem.info(of: try self.originalRecord(of: directory), key: directory.key).unix
     return unix.forNewFile(in: above, isDirectory: type == .directory)
   }
-
-  /// The extended attributes of a file after its whole content was replaced. Clears the set-user-ID and set-group-ID
-  /// bits, as every write does. Returns none if they are damaged, because a damaged file can still be replaced.
-  ///
-  /// - Parameters:
-  ///   - content: of the replaced file, as this edit has left it, like `attributes`.
-  ///   - entry: the file's name, with its keys.
-  func preservedExtendedAttributes(
-    of content: ContentPart, _ attributes: AttributesPart, _ entry: DirectoryEntry
-  ) -> ExtendedAttributes {
-    // The entry has two keys while the key of a file in another cluster is being replaced, and none if the key is only
-    // in readcaps.
-    let keys = [entry.key, entry.nextKey, self.filesystem.inodes.key(of: entry.fileID)].compactMap(\.self)
-    guard let key = keys.first(where: { $0.epoch == content.keyEpoch }),
-      var preserved = try? ExtendedAttributes(
-        opening: attributes.extendedAttributes, with: SectorCipher(key: key, contentID: content.stableContentID))
-    else { return ExtendedAttributes() }
-    preserved.unix?.clearSetID()
-    preserved.unix?.specialFileKind = nil
-    preserved.unix?.device = 0
-    return preserved
-  }
 }
 
 extension UnixAttributes {

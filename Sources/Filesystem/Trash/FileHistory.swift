@@ -137,7 +137,16 @@ struct FileHistory: Sendable {
     if let record = draft.old {
       room -= record.content.body.count + record.attributes.body.count + record.links.body.count
     }
-    guard room > 0 else { return nil }
+    guard room > 0, let own = draft.currentAttributes?.rules else { return nil }
+    // A user who shares a file from a closed directory does not mean to share its drafts.
+    var rules = own
+    for left in Filesystem.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors) {
+      rules = rules.limited(toReadersBelow: try await edit.attributes(of: left).rules)
+    }
+    if rules != own {
+      guard draft.currentLinks?.count == 1 else { return nil }
+      try await edit.changeAttributes(of: file) { $0.rules = rules }
+    }
     do throws(FilesystemError) {
       try await edit.requireNoMoreReaders(
         of: file, from: rename.sourceAncestors, to: rename.targetAncestors, isAccepted: false)

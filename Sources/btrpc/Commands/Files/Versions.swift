@@ -21,7 +21,7 @@ package struct Versions: ClientCommand {
         btrpc versions /home/ann/letter.txt
         btrpc versions /home/ann/letter.txt --show last
         btrpc versions /home/ann/letter.txt --restore last
-        btrpc versions /home/ann/letter.txt --restore 41890726 --to /home/ann/former-letter.txt
+        btrpc versions /home/ann/letter.txt --restore 4189072 --to /home/ann/former-letter.txt
       """)
 
   @OptionGroup package var options: GlobalOptions
