@@ -56,7 +56,7 @@ package struct WebBackend: CommandLineFunctions {
   // MARK: The domain
 
   package func examine(_ client: Client) async -> DomainStatus {
-    var facts = DomainFacts(now: .now, release: Release.version, processes: [])
+    var facts = DomainFacts(now: .now, release: Release.name, processes: [])
     facts.profileDirectory = self.options.profileDirectory
     facts.isAnonymous = client.profile.path == nil
     facts.expiryReminder = client.profile.expiryReminder()
