@@ -87,6 +87,7 @@ soak: ## Runs the longest random tests with SOAK=10 times as many seeds, and tho
 	for round in $$(seq $(SOAK)); do scripts/test '^(Cluster|Security)Tests\.'; done
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(Actors|DiscoverySimulation|Filesystem|Inodes|Linearizability|Raft)Tests\.'
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(RaftSimulation|Replication|Routes|SectorStore|Sectors)Tests\.'
+	BLOCKTREE_SOAK=$(SOAK) scripts/test '^SecurityTests\.FilePromiseTests'
 
 .PHONY: build
 build: ## Builds the programs, btnode and btrpc, into .build/release.

@@ -292,12 +292,14 @@ let package = Package(
         "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .grpcCore,
         .nioCore, .nioPosix, .protobuf,
       ], path: "Tests/Cluster", swiftSettings: testSettings),
+    // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
+    module("FilePromises", ["BlocktreeClient"], path: "Tests/FilePromises", settings: directing),
     // A table of the permissions for each call, tested in one domain of whole nodes.
     tests(
       "SecurityTests",
       [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "Inodes", "Links", "Node",
-        "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "FilePromises", "Inodes", "Links",
+        "Node", "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
     // A disk and an index in memory that can fail in every way.
@@ -329,8 +331,8 @@ let package = Package(
     module(
       "DomainSimulation",
       [
-        "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "Linearizability", "Mount", "Raft",
-        "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
+        "Raft", "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
       ],
       path: "Tests/DomainSimulation"),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),

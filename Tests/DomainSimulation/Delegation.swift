@@ -10,6 +10,7 @@ struct Delegation: DomainChange {
   private let site: SpareProcessSupervisor
   private let moves: MoveWork
   private let lateFiles: DrainWork
+  private let promises: PromiseWork
   private let transcript: Transcript
   private let random = WorldRandom()
 
@@ -21,6 +22,7 @@ struct Delegation: DomainChange {
     self.site = SpareProcessSupervisor(cluster.site, cluster, transcript)
     self.moves = MoveWork(cluster, people, transcript)
     self.lateFiles = DrainWork(people, transcript)
+    self.promises = PromiseWork(in: "\(Self.directory)/mixed", people, transcript)
     self.transcript = transcript
   }
 
@@ -34,6 +36,7 @@ struct Delegation: DomainChange {
     self.transcript.end(event)
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await self.moves.run() }
+      group.addTask { try await self.promises.run() }
       if hasFaults { group.addTask { try await self.site.disturb() } }
       try await group.waitForAll()
     }
@@ -78,5 +81,6 @@ struct Delegation: DomainChange {
     self.site.checkRuns()
     try await self.moves.check()
     try await self.lateFiles.check()
+    try await self.promises.check()
   }
 }

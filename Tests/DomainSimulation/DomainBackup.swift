@@ -9,6 +9,8 @@ final class DomainBackup: DomainChange {
   private let cluster: SimulatedCluster
   private let supervisor: Supervisor
   private let owner: Person
+  private let people: [Person]
+  private let promises: PromiseWork
   private let transcript: Transcript
   private let random = WorldRandom()
   /// The moments whose state the backup may have; nil if there is no backup.
@@ -26,12 +28,15 @@ final class DomainBackup: DomainChange {
   init(_ cluster: SimulatedCluster, _ supervisor: Supervisor, _ people: [Person], _ transcript: Transcript) {
     (self.cluster, self.supervisor, self.transcript) = (cluster, supervisor, transcript)
     self.owner = Person.first(.owner, among: people)
+    self.people = people
+    self.promises = PromiseWork(in: "/mixed-before-backup", people, transcript)
   }
 
   /// Makes each member write a checkpoint. Call this before work and faults begin.
   ///
   /// A stale backup can be as old as a member's last checkpoint, and the history does not include the warm-up.
   func prepare() async throws {
+    try await self.promises.run()
     let recovery = RecoveryCheck(owner: self.owner, transcript: self.transcript)
     try await recovery.causeCheckpoints(byAdding: "newcomer-before-backup")
     await recovery.waitForHealth()
@@ -84,6 +89,11 @@ final class DomainBackup: DomainChange {
         var random = self.random
         let chosen = files.sorted { $0.key.description < $1.key.description }.shuffled(using: &random)
         for (file, values) in chosen.prefix(Self.copiedFilesMax) { try await self.get(file, expecting: values) }
+      }
+      try await Person.withNewClient(of: Person.first(.resident, among: self.people)) { resident in
+        try await Person.withNewClient(of: Person.first(.guest, among: self.people)) { guest in
+          try await self.promises.check(by: [owner, resident, guest])
+        }
       }
     }
     self.transcript.end(event)

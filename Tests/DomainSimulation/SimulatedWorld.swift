@@ -114,11 +114,14 @@ package struct SimulatedWorld: Sendable {
     let watching = Task { await work.watches.watch(interruptionPercent: 15) }
     defer { watching.cancel() }
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }
+    let promises = PromiseWork(in: "/mixed", self.people, self.transcript)
+    let mixing = Task { try await promises.run() }
     let injector = FaultInjector(self.cluster, supervisor, recovery)
     // Changes take a while, so people must not finish before.
     if try await self.run(work, leases, large, isSlow: change != nil, with: injector) {
       await supervisor.waitUntilAllRun()
       try await changing.value
+      try await mixing.value
       await recovery.waitForHealth()
       firstAttempts.cancel()
       await firstAttempts.value
@@ -138,6 +141,7 @@ package struct SimulatedWorld: Sendable {
         await retries.retryAll()
       }
       try await work.checkTrash()
+      try await promises.check()
       try await change?.check(after: work)
       if isolatesLeader, self.plan.hasFaults { try await work.watches.checkWithIsolatedLeader() }
       if self.plan.hasFaults, change == nil { try await self.runLongFaults(with: injector) }

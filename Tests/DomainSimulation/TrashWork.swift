@@ -7,24 +7,26 @@ import Synchronization
 struct TrashWork: Sendable {
   private final class Table: Sendable {
     let acknowledged = Mutex<Set<UInt64>>([])
-    /// How many files with each name may have gone to the trash.
-    let trashed = Mutex<[TreeModel.FilePath: Int]>([:])
+    let changeCounts: Mutex<[UInt64: Int]> = Mutex([:])
   }
 
   private let transcript: Transcript
   private let values: Counter
+  /// Files are renamed only within a group. Each group's number is part of its names, and differs from the warm-up's.
+  private let groups: [UInt64]
   private let table = Table()
   private let random = WorldRandom()
 
   private static let directory = "/kept"
-  /// The trash drops some versions of a file that is replaced more than eight times in ten minutes. Half of them were
-  /// made before the worlds begin.
-  private static let trashedMax = 4
-  private static let paths = ["a", "b", "c", "d", "e", "f"].map {
-    TreeModel.FilePath(directory: Self.directory, name: $0)
-  }
+  /// The trash drops some versions of a file that gets more than eight in ten minutes. Renames can bring all versions
+  /// of a group together.
+  private static let changesPerGroupMax: Int = 8
+  private static let groupCount: Int = 3
 
-  init(_ transcript: Transcript, _ values: Counter) { (self.transcript, self.values) = (transcript, values) }
+  init(_ transcript: Transcript, _ values: Counter) {
+    (self.transcript, self.values) = (transcript, values)
+    self.groups = (0..<Self.groupCount).map { _ in values.next() }
+  }
 
   static func prepare(_ owner: Client) async throws {
     // All may write here, because only they may list the trash. The sticky bit lets them see only their own items.
@@ -35,17 +37,18 @@ struct TrashWork: Sendable {
   /// Lets the owner change files, and other people look into the trash.
   func performAny(_ person: Person) async throws {
     guard person.role == .owner else { return try await self.lookIntoTrash(person) }
-    let (file, other) = (self.random.element(of: Self.paths), self.random.element(of: Self.paths))
-    let choice = self.random.number(0...9)
-    guard self.reserveVersion(of: 5...7 ~= choice ? other : file) else { return }
-    switch choice {
+    let group = self.random.element(of: self.groups)
+    guard self.reserveChange(in: group) else { return }
+    let paths = ["a", "b"].map { TreeModel.FilePath(directory: Self.directory, name: "\($0)\(group)") }
+    let (file, other) = self.random.chance(50) ? (paths[0], paths[1]) : (paths[1], paths[0])
+    switch self.random.number(0...9) {
     case 0...4:
       let value = self.values.next()
       try await self.attempt("write \(value) to \(file)", by: person) {
         try await person.client.writeBytes(FileRecord.bytes(of: value), to: file.description)
         self.table.acknowledged.withLock { _ = $0.insert(value) }
       }
-    case 5...7 where file != other:
+    case 5...7:
       try await self.attempt("rename \(file) to \(other)", by: person) {
         try await person.client.rename(file.description, to: other.description)
       }
@@ -53,13 +56,13 @@ struct TrashWork: Sendable {
     }
   }
 
-  /// Counts a change that may move the file with this name to the trash.
+  /// Counts a change that may move a file of a group to the trash.
   ///
   /// - Returns: whether the trash is sure to keep the file.
-  private func reserveVersion(of file: TreeModel.FilePath) -> Bool {
-    self.table.trashed.withLock { counts in
-      counts[file, default: 0] += 1
-      return counts[file, default: 0] <= Self.trashedMax
+  private func reserveChange(in group: UInt64) -> Bool {
+    self.table.changeCounts.withLock { counts in
+      counts[group, default: 0] += 1
+      return counts[group, default: 0] <= Self.changesPerGroupMax
     }
   }
 

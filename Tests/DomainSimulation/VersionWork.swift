@@ -54,7 +54,7 @@ struct VersionWork: Sendable {
   private func onlyVersion(
     of file: TreeModel.FilePath, holding value: UInt64, by person: Person
   ) async throws -> String? {
-    let versions = try await person.client.trash(of: Self.directory).filter { $0.trash?.originalName == file.name }
+    let versions = try await person.client.trash(of: Self.directory).filter { $0.trash?.versionOf == file.name }
     guard versions.count == 1 else {
       if versions.isEmpty, self.transcript.hadFullDisk { return nil }
       self.transcript.report("\(person.name) sees \(versions.count) versions of \(file), not 1", on: file.description)

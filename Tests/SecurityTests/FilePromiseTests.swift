@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import DaemonClusters
+import EmbeddedClusters
+import FilePromises
+import TestSupport
+import Testing
+
+/// Random commands of several users, checked by the module `FilePromises`. One node serves all seeds of a format level.
+@Suite struct FilePromiseTests {
+  private static let seedCount: Int = 20
+  private static let users: [String] = ["/ann", "/team/bob", "/team/cat"]
+
+  /// The seed selects the level. Most seeds have level 2, because quotas need it.
+  @Test(arguments: [1, 2] as [UInt32])
+  func closedContentStaysClosedAndCommandsDoWhatTheyReport(formatLevel: UInt32) async throws {
+    let seeds: [UInt64] = Seeds.first(Self.seedCount).filter { ($0.isMultiple(of: 3) ? 1 : 2) == formatLevel }
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { administrator in
+        if formatLevel > 1 { _ = try await administrator.cluster.raiseFormatLevel(to: formatLevel) }
+        try await administrator.makeDirectory("/team")
+        try await Self.withUsers(of: cluster) { users in
+          var commands: Set<String> = []
+          for seed in seeds {
+            do {
+              let participants = Participants(administrator: administrator, users: users)
+              commands.formUnion(try await Self.run(seed: seed, participants, hasQuota: formatLevel > 1))
+            } catch {
+              // The files of this seed would count for the quotas of the next one.
+              Issue.record("\(Seeds.again(seed))\n\(error)")
+              return
+            }
+          }
+          let expected: Set<String> = ["put", "rename", "discard", "changeRights", "restore", "restoreInPlace"]
+          if seeds.count > 1 { #expect(commands.isSuperset(of: expected)) }
+        }
+      }
+    }
+  }
+
+  /// - Returns: the names of the commands that have succeeded.
+  private static func run(seed: UInt64, _ participants: Participants, hasQuota: Bool) async throws -> Set<String> {
+    var work = try await MixedWork(in: "/\(seed)", participants, random: SeededRandom(seed: seed))
+    try await work.runCommands(10)
+    try await work.undoMistake()
+    if hasQuota { try await work.limitSpace() }
+    try await work.runCommands(12)
+    try await work.verify()
+    try await work.removeAll()
+    return work.successfulCommands
+  }
+
+  /// Adds the users that have no client yet, and calls `body` with the clients of all.
+  private static func withUsers(
+    of cluster: EmbeddedCluster, _ clients: [String: Client] = [:], _ body: ([String: Client]) async throws -> Void
+  ) async throws {
+    guard let user = Self.users.first(where: { clients[$0] == nil }) else { return try await body(clients) }
+    var configuration = ClientConfiguration()
+    configuration.keepsReplacedFiles = true
+    try await withClient(cluster.addUser(user), configuration: configuration) { client in
+      try await Self.withUsers(of: cluster, clients.merging([user: client]) { $1 }, body)
+    }
+  }
+}
