@@ -139,10 +139,14 @@ struct TrashCommandTests {
   func otherCluster() async throws {
     try await EmbeddedCluster.with { cluster in
       let owner = Shell(directory: self.scratch.path, profile: cluster.profileDirectory)
-      try await owner.succeed("btrpc mkdir -p /site /tree/sub /tree/whole && btrpc trash keep / 1d")
+      try await owner.succeed("btrpc mkdir /site && btrpc chmod 777 / /site && btrpc trash keep / 1d")
       try await cluster.add(1, to: "/site")
       try await owner.succeed(
         """
+        # The owner of the domain has its key, and can read a file with any mode.
+        btrpc user add /ann --create-profile ann
+        export BLOCKTREE_PROFILE=$PWD/ann
+        btrpc mkdir -p /tree/sub /tree/whole
         for file in pay pay tree/a tree/sub/b tree/whole/c; do echo $file | btrpc put - /$file; done
         btrpc chmod 600 /pay
         btrpc versions /pay --restore last --to /site/pay
