@@ -6,8 +6,6 @@ package import Trust
 package enum TrashError: Error {
   case notInTrash(TreePath)
   case unknownID(TreePath, id: String)
-  /// The trash has former versions for the path, but no removed file.
-  case onlyVersions(TreePath)
   /// The caller may not see the trash of the directory.
   case hidden(TreePath, directory: TreePath)
   /// The file went to the trash with a directory, which is still missing.

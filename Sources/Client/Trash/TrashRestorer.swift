@@ -23,8 +23,8 @@ package struct TrashRestorer: Sendable {
     self.progress = progress
   }
 
-  /// Restores the file or tree that was last removed from a path. If there is none and the path exists, restores the
-  /// last removal below a directory, or the last version of a file. Completes an interrupted restore first.
+  /// Restores the file or tree that was last removed from a path. If there is none, restores the last removal below an
+  /// existing directory, or else the last version. Completes an interrupted restore first.
   ///
   /// - Parameters:
   ///   - id: chooses another item of the path, which may be a version.
@@ -43,14 +43,14 @@ package struct TrashRestorer: Sendable {
       return try await self.restoreTree(nil, from: path, to: target, since: since)
     }
     if let file { return try await self.restore(file, to: target.description, since: since) }
-    // The file was replaced, and its last content is wanted beside it.
-    if id == nil, let version = found.files.last(where: { $0.pathOfFile == path }) {
+    // The file was replaced, or emptied and then deleted. The report says that this is a version.
+    if id == nil, let version = found.files.last(where: { $0.pathOfFile == path }) ?? found.files.last {
       return try await self.restore(version, to: target.description)
     }
     if let directory = found.hiddenDirectory { throw TrashError.hidden(path, directory: directory) }
     if let error = found.unsearched.values.first { throw error }
-    if found.files.isEmpty { throw TrashError.notInTrash(path) }
-    throw id.map { TrashError.unknownID(path, id: $0) } ?? TrashError.onlyVersions(path)
+    guard let id, !found.files.isEmpty else { throw TrashError.notInTrash(path) }
+    throw TrashError.unknownID(path, id: id)
   }
 
   /// Restores an item to a free path. A directory comes back with the items of the same removal.

@@ -76,9 +76,6 @@ enum TrashText {
     switch error {
     case .notInTrash(let path): "\(path): this is not in the trash; see 'btrpc trash list'"
     case .unknownID(let path, let id): "\(path): the trash has nothing with the id \(id) for it; see 'btrpc trash list'"
-    case .onlyVersions(let path):
-      "\(path): the trash has only former versions, not the file's last content; choose one from 'btrpc trash list' "
-        + "with --id"
     case .hidden(let path, let directory):
       "\(path): only users who may remove files from \(directory) can see and restore removed files and former "
         + "versions there; ask its owner, or use another profile"

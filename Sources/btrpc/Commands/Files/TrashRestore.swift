@@ -76,6 +76,9 @@ package struct TrashRestore: ClientCommand {
       } else {
         try CommandOutput.printLine(Terminal.escaped(TrashText.summary(of: report, at: target)))
       }
+      if self.id == nil, report.file?.isVersion == true {
+        CommandOutput.printNote("the trash had only former versions, not the file's last content", about: path.text)
+      }
       for note in TrashText.notes(on: report) { CommandOutput.printNote(note) }
       if !report.failures.isEmpty { isComplete = false }
     }
