@@ -188,6 +188,8 @@ extension Filesystem {
       guard parent.fileID.generation == state.fileID.generation else { throw .crossGeneration }
       guard let record = try await edit.originalRecord(state.fileID) else { throw .contended }
       guard record.content.part.keyEpoch == state.key?.epoch else { throw .contended }
+      // Under another name, a version would not be closed with its file, and could be changed.
+      if state.type == .file, let item = TrashName(entry.name), item.kind != .removed { throw .permissionDenied }
       // A link prevents a file's deletion, so adding one needs write permission, except for the owner.
       let isOwn = record.attributes.part.rules.owner == request.caller.path
       try self.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)

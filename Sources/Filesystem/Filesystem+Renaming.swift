@@ -198,8 +198,9 @@ extension Filesystem {
       try await edit.inheritAccess(from: former, for: entry, rename)
       let successor = Displacement.Successor(
         name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
-      // A removed file that comes back is unrelated to the file that it replaces.
-      let isRelated = isVersion || rename.placeInTrash == nil
+      // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
+      // owner, which would otherwise take that file and its history from their owner.
+      let isRelated = isVersion && successor.attributes.rules.owner == former.rules.owner || rename.placeInTrash == nil
       inherited = try await displacement.displace(target, in: rename.to, by: isRelated ? successor : nil, &edit)
       try await history.pass(from: before, to: successor.attributes, &edit)
     }

@@ -80,12 +80,13 @@ struct EffectCheck {
     if !result.rights.keyHolders.isSubset(of: file?.rights.keyHolders ?? []) {
       self.violations.append("restoring has brought back a key: \(result)")
     }
-    let owner: String = file?.path == path ? file?.rights.owner ?? "" : version.rights.owner
-    guard result.rights.owner != owner else { return }
-    // A version may keep its own owner if the file's owner keeps the file, as a removed one.
-    let isKept = self.step.after.entries.contains { $0.state == file?.state && $0.standing == .removed }
-    if result.rights.owner != version.rights.owner || !isKept {
-      self.violations.append("restoring has taken a file from its owner: \(result) belonged to \(owner)")
+    if result.rights.owner != version.rights.owner, file?.path != path || result.rights.owner != file?.rights.owner {
+      self.violations.append("restoring has given a version to another owner: \(result)")
+    }
+    // A replaced file of another owner must stay that owner's, as a removed file.
+    guard let replaced = self.step.replaced, replaced.rights.owner != result.rights.owner else { return }
+    if !self.step.after.versions(of: path).isEmpty {
+      self.violations.append("restoring has taken a file from its owner: \(replaced)")
     }
   }
 

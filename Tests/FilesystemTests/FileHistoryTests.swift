@@ -173,6 +173,32 @@ struct FileHistoryTests {
     }
   }
 
+  @Test("A version that keeps its own owner does not take the present file from another one")
+  func restoredOverOtherOwner() async throws {
+    try await self.with { ann, bob in
+      try await ann.save("/d/f", 1)
+      try await ann.chmod("/d/f", 0o600)
+      try await bob.save("/d/new", 2, 3)
+      try await ann.move("/d/new", "/d/f")
+      let version = try #require(try await ann.items().last)
+      #expect(version.item.versionOf?.description == "f")
+      try await ann.move(version.path, "/d/f", exchanges: true)
+      #expect(try await ann.read("/d/f") == 1)
+      #expect(try await bob.kept() == [2, 3])
+    }
+  }
+
+  @Test("A version cannot get another name, under which it would be more open than its file")
+  func linkToVersion() async throws {
+    try await self.with { ann, _ in
+      try await ann.save("/d/f", 1, 2)
+      let version = try #require(try await ann.items().first).path
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await ann.filesystem.makeLink(path(version), as: path("/d/link"), ann.request)
+      }
+    }
+  }
+
   @Test("The drafts of a file stay closed when it leaves a closed directory")
   func published() async throws {
     try await self.with { ann, bob in

@@ -173,8 +173,7 @@ final class Displacement: Sendable {
     let former = try await edit.attributes(of: entry.fileID)
     var history = try await FileHistory(of: entry, in: directory, &edit)
     guard let successor, entry.type == .file, successor.attributes.type == .file,
-      self.retention.cause == .restoration
-        || FileHistory.continues(from: former.rules, to: successor.attributes.rules, by: edit.caller)
+      FileHistory.continues(from: former.rules, to: successor.attributes.rules, by: edit.caller)
     else {
       try await self.endHistory(history, of: entry, in: directory, &edit)
       return []
