@@ -28,7 +28,8 @@ struct TrashRequestTests {
     #expect(sibling.toTrash && sibling.keptSeconds == 60 && sibling.minimumAgeSeconds == 0)
     let directory = Blocktree_V1_RemoveRequest.with { $0.kind = .directory }
     let emptyDirectory = self.mounted(directory, hasSiblings: true)
-    #expect(!emptyDirectory.toTrash && emptyDirectory.keptSeconds == 0 && emptyDirectory.minimumAgeSeconds == 3_600)
+    #expect(emptyDirectory.toTrash && emptyDirectory.keptSeconds == 0 && emptyDirectory.minimumAgeSeconds == 0)
+    #expect(!self.mounted(directory).toTrash && self.mounted(directory).minimumAgeSeconds == 3_600)
 
     let rename = self.mounted(Blocktree_V1_RenameRequest())
     #expect(rename.replacedToTrash && rename.minimumAgeSeconds == 3_600 && rename.keptSeconds == 0)

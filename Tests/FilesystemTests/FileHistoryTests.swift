@@ -182,9 +182,13 @@ struct FileHistoryTests {
       try await ann.move("/d/new", "/d/f")
       let version = try #require(try await ann.items().last)
       #expect(version.item.versionOf?.description == "f")
-      try await ann.move(version.path, "/d/f", exchanges: true)
-      #expect(try await ann.read("/d/f") == 1)
-      #expect(try await bob.kept() == [2, 3])
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await ann.move(version.path, "/d/f", exchanges: true)
+      }
+      try await ann.move(version.path, "/d/mine")
+      #expect(try await ann.read("/d/mine") == 1)
+      #expect(try await bob.read("/d/mine") == nil)
+      #expect(try await bob.kept(of: "f") == [2])
     }
   }
 

@@ -173,6 +173,8 @@ extension Blocktree_V1_RemoveRequest: FileChange, NameTargetCall {
     if self.kind == .file || self.kind == .directory, !self.toTrash { self.minimumAgeSeconds = seconds }
   }
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {
+    // An empty directory has no content to lose, but belongs to a tree that a rule keeps.
+    if self.kind == .directory { (self.toTrash, self.minimumAgeSeconds) = (true, 0) }
     guard self.kind == .file else { return }
     (self.toTrash, self.keptSeconds, self.minimumAgeSeconds) = (true, seconds, 0)
   }

@@ -18,7 +18,7 @@ enum Restoration {
     let replaced = rename.from.fileID == rename.to.fileID && rename.toName == name.original && !rename.noReplace
     if standing != .removed || replaced && present != nil { try await edit.requireReadable(item.fileID, at: place) }
     let own = try await edit.attributes(of: item.fileID)
-    var takesOwner = replaced && standing == present.map { .version(of: $0) }
+    let takesOwner = replaced && standing == present.map { .version(of: $0) }
     if standing == .removed, name.kind == nil, replaced, let present {
       // An earlier release has stored the item, and the caller treats it as a version.
       try await edit.requireReadable(present.fileID, at: place)
@@ -32,12 +32,10 @@ enum Restoration {
       let file = try await edit.attributes(of: entry.fileID)
       var rules = file.rules
       if rules.owner != own.rules.owner {
-        // The file has changed hands. Only a caller who could save this content can give it to the present owner.
-        if takesOwner, !rules.permits(.write, caller: edit.caller), rules.owner != edit.caller.path {
-          guard own.rules.owner == edit.caller.path else { throw .permissionDenied }
-          takesOwner = false
-        }
-        if !takesOwner || !own.isReadable(by: rules.owner) { rules.owner = own.rules.owner }
+        // The file has changed hands. In place, it must keep its owner, and that owner must not gain any content.
+        let maySave = rules.permits(.write, caller: edit.caller) && own.isReadable(by: rules.owner)
+        guard !takesOwner || maySave || rules.owner == edit.caller.path else { throw .permissionDenied }
+        if !takesOwner { rules.owner = own.rules.owner }
         rules.mode = rules.mode.withoutEffectiveSetID
       }
       try await Self.setAccess(

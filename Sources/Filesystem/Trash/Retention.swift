@@ -80,7 +80,8 @@ struct Retention: Sendable {
   private func isWorthKeeping(_ file: File) -> Bool {
     let isTemporary = self.minimumAge > 0 && file.age < self.minimumAge
     let isShort = self.isForMount && file.type == .file && file.size <= Self.lockFileByteCountMax
-    let isLock = isShort && (file.mayBeOpen || file.age < Self.closedLockFileAgeMax)
+    let isDocument = file.age >= Self.closedLockFileAgeMax || file.size > 0 && file.newestVersionAge != nil
+    let isLock = isShort && (file.mayBeOpen || !isDocument)
     switch self.cause {
     case .restoration: return true
     case .removal:
