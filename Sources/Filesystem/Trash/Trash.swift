@@ -24,9 +24,19 @@ struct Trash: Sendable {
         throw .keyOutdated(directory.fileID)
       }
       let rule: TrashRule? = try Self.trashRule(of: directory, record)?.applying(to: record, in: self.filesystem.home)
+      // A rule from above must not make removals fail in a cluster that cannot have a trash.
+      if rule?.isInherited == true, await self.membersOnlyStore() { return nil }
       if let seconds = rule?.keptSeconds { return seconds }
     }
     return nil
+  }
+
+  /// Whether this process is a gateway to a cluster whose members cannot read directories.
+  private func membersOnlyStore() async -> Bool {
+    do throws(FilesystemError) { _ = try await self.filesystem.requireMember() } catch {
+      guard case .sector(.notLeader) = error else { return true }
+    }
+    return false
   }
 
   /// The trash rule of a directory; nil if it has none.
