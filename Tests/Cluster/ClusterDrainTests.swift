@@ -16,6 +16,33 @@ struct ClusterDrainTests {
     let count = Atomic<Int>(0)
   }
 
+  @Test("trash rules and limits follow directories through a delegation, a move and a drain")
+  func settings() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      try await cluster.btrpc("cluster", "raise-format")
+      try await cluster.btrpc("mkdir", "-p", "/site", "/a/moved/sub")
+      try await cluster.btrpc("trash", "keep", "/a", "1h")
+      try await cluster.btrpc("trash", "keep", "/a/moved/sub", "2h")
+      try await cluster.btrpc("quota", "set", "/site", "2M")
+      try await cluster.btrpc("quota", "set", "/a/moved/sub", "1M")
+      _ = try await cluster.add(1, to: "/site")
+      try await eventually("the cluster knows who owns its directory") {
+        (try? await cluster.btrpc("quota", "list", "--path", "/site")) != nil
+      }
+      try await cluster.btrpc("mkdir", "/site/d")
+      try await cluster.btrpc("mv", "/a/moved", "/site/d")
+      for isDrained in [false, true] {
+        if isDrained { try await cluster.btrpc("process", "drain", "/site", "--wait") }
+        try await cluster.withClient { client in
+          let limits = try await client.statFilesystem("/site/d/moved/sub").limits
+          #expect(limits.map(\.byteCountMax) == [1 << 20, 2 << 20])
+          #expect(try await client.stat("/site/d/moved").trash == .kept(seconds: 3_600))
+          #expect(try await client.stat("/site/d/moved/sub").trash == .kept(seconds: 7_200))
+        }
+      }
+    }
+  }
+
   @Test("clients read and write while a directory is taken back, and no file is lost with its former processes")
   func underLoad() async throws {
     var random = SeededRandom(for: "drain")

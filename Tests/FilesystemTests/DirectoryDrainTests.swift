@@ -369,9 +369,11 @@ struct DirectoryDrainTests {
         } while !pass.isClean && passCount < 5
         #expect(pass.isClean, "\(name)")
         var image = try await site.image(by: filesystem)
-        // The copied credential file is not compared here.
+        // The credential file has only a placeholder so far.
         #expect(image.nodes.removeValue(forKey: "/site/d/ann") != nil)
-        #expect(try await site.stagedImage() == image, "\(name)")
+        var staged = try await site.stagedImage()
+        #expect(staged.nodes.removeValue(forKey: "/site/d/ann")?.type == .directory)
+        #expect(staged == image, "\(name)")
       }
       // Another service recognizes the copies.
       var other = try await site.pass()

@@ -20,7 +20,7 @@ struct MovedSettings: Sendable {
     var changes = AttributeChanges()
     changes.trash = rule
     let isKept: Bool = try await self.client.setAttributes(copy.text, changes, followsLink: false).trash == rule
-    let setting: String = seconds == 0 ? "off" : Format.duration(.seconds(seconds))
+    let setting: String = seconds == 0 ? "off" : TrashRetention.text(seconds)
     let text: String =
       isKept
       ? "the directory keeps its former trash setting, \(setting); change it with 'btrpc trash keep'"
