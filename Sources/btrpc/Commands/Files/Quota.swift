@@ -97,16 +97,12 @@ package struct QuotaSet: ClientCommand {
   }
 
   private func setDirectoryLimit(_ byteCount: UInt64, _ client: Client) async throws {
-    let cluster: ClusterClient = try await client.cluster(serving: self.target.text)
     let info: FileInfo = try await client.stat(self.target.text)
     let stored = DirectoryLimits(client: client, path: self.target, id: info.id)
-    do {
-      try await cluster.setSpaceLimit(below: self.target.text, to: byteCount)
-    } catch let error as BlocktreeError where error.reason == .wrongGeneration {
-      return try await stored.set(byteCount)
-    }
+    guard info.servedByGeneration != nil else { return try await stored.set(byteCount) }
+    let cluster: ClusterClient = try await client.cluster(serving: self.target.text)
+    try await cluster.setSpaceLimit(below: self.target.text, to: byteCount)
     try await self.waitForCounting(cluster)
-    guard info.servedByGeneration != nil else { return }
     // The parent cluster keeps a limit from before the delegation, which applies to all files again after a drain.
     if (try? await stored.ownLimit()) != nil { try await stored.set(byteCount) }
   }
@@ -126,6 +122,8 @@ package struct QuotaSet: ClientCommand {
     var next: RemotePath? = self.target
     while let place = next {
       next = place.parent
+      // A drained directory may still contain the processes of its retired cluster, which accepts no changes.
+      if next != nil, let info = try? await client.stat(place.text), info.servedByGeneration == nil { continue }
       do {
         try await client.cluster(serving: place.text).setSpaceLimit(below: self.target.text, to: nil)
         isDone = true
