@@ -75,6 +75,31 @@ struct ThreeMemberTests {
     }
   }
 
+  @Test("the leader opens no snapshot for a member that is off, and sends one when it returns")
+  func absentMemberNeedsSnapshot() async throws {
+    let settings = [
+      "BLOCKTREE_INJECTED_CHECKPOINT_ENTRIES": "4", "BLOCKTREE_INJECTED_RETAINED_ENTRIES": "4",
+      "BLOCKTREE_LOG_LEVEL": "debug",
+    ]
+    try await DaemonCluster.with(3, settings: settings) { cluster in
+      func logged(_ text: String) -> Int {
+        cluster.members.reduce(0) { $0 + cluster.logText($1).ranges(of: text).count }
+      }
+      let absent = (try await cluster.leader() + 1) % cluster.count
+      await cluster.kill(absent)
+      let openedCount = logged("sending a snapshot")
+      try await eventually("the member is behind the log") {
+        _ = try await cluster.btrpc("mkdir", "/\(UUID())")
+        return logged("needs a snapshot does not answer") > 0
+      }
+      #expect(logged("sending a snapshot") == openedCount)
+      let sentCount = logged("sent a snapshot")
+      try await cluster.start(absent)
+      try await eventually("the leader sends a snapshot") { logged("sent a snapshot") > sentCount }
+      try await cluster.settle()
+    }
+  }
+
   @Test("a cluster replaces a leader that hangs, and the former leader steps down when it runs again")
   func pauseLeader() async throws {
     var random = SeededRandom(for: "pause the leader")
