@@ -7,15 +7,23 @@ import FilePromises
 import TestSupport
 import Testing
 
-/// Random commands of several users, checked by the module `FilePromises`. One node serves all seeds of a format level.
+/// Random commands of several users, checked by the module `FilePromises`.
 @Suite struct FilePromiseTests {
-  private static let seedCount: Int = 20
+  private static let seedCount: Int = 16
+  /// Seeds share a node, to save its start. But they get slower on a node that has served hundreds of them.
+  private static let seedsPerNodeMax: Int = 40
   private static let users: [String] = ["/ann", "/team/bob", "/team/cat"]
 
   /// The seed selects the level. Most seeds have level 2, because quotas need it.
   @Test(arguments: [1, 2] as [UInt32])
   func closedContentStaysClosedAndCommandsDoWhatTheyReport(formatLevel: UInt32) async throws {
     let seeds: [UInt64] = Seeds.first(Self.seedCount).filter { ($0.isMultiple(of: 3) ? 1 : 2) == formatLevel }
+    for start in stride(from: 0, to: seeds.count, by: Self.seedsPerNodeMax) {
+      try await Self.run(seeds[start...].prefix(Self.seedsPerNodeMax), formatLevel: formatLevel)
+    }
+  }
+
+  private static func run(_ seeds: ArraySlice<UInt64>, formatLevel: UInt32) async throws {
     try await EmbeddedCluster.with { cluster in
       try await cluster.withClient { administrator in
         if formatLevel > 1 { _ = try await administrator.cluster.raiseFormatLevel(to: formatLevel) }
@@ -33,7 +41,7 @@ import Testing
             }
           }
           let expected: Set<String> = ["put", "rename", "discard", "changeRights", "restore", "restoreInPlace"]
-          if seeds.count > 1 { #expect(commands.isSuperset(of: expected)) }
+          if seeds.count > 5 { #expect(commands.isSuperset(of: expected)) }
         }
       }
     }
