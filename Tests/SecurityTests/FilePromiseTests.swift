@@ -10,7 +10,7 @@ import Testing
 /// Random commands of several users, checked by the module `FilePromises`.
 @Suite struct FilePromiseTests {
   private static let seedCount: Int = 16
-  /// Seeds share a node, to save its start. But they get slower on a node that has served hundreds of them.
+  /// Seeds share a node, to save its start. A failure skips the remaining seeds of that node only.
   private static let seedsPerNodeMax: Int = 40
   private static let users: [String] = ["/ann", "/team/bob", "/team/cat"]
 
