@@ -104,7 +104,7 @@ struct OpenFileChangeTests {
       // Longer than a busy machine needs to reach the other process.
       cluster.state.withLock { $0.leaseMs = 30_000 }
       try await cluster.withClient(knowing: [0, 1]) { client in
-        try await DomainBackupLocation("/backups", of: client).withLock(on: "marker") {
+        try await DomainBackupLocation("/backups", of: client).withLock(on: "marker", isShared: false) {
           cluster.state.withLock { $0.leader = 1 }
           cluster.members[0].kill()
           try await eventually("the other process has the lock") {
