@@ -12,7 +12,7 @@ struct GoPackageTests {
     "TestLeaderKilledDuringManyOperations", "TestRedirects", "TestCredentials", "TestServices", "TestPlainStubs",
     "TestChosenAddress", "TestUnusableProfiles", "TestUnreachableProcesses", "TestRedirectText", "TestExamples",
     "TestWatch", "TestWatchWhileProcessesAreKilled", "TestErrorsThatEndAWatch", "TestWatchedPathsAfterSymbolicLinks",
-    "TestRefusedRetries",
+    "TestRefusedRetries", "TestAnnouncedLength",
   ]
 
   private static let package = "example.org/blocktree"
