@@ -246,6 +246,20 @@ struct FileHistoryTests {
     }
   }
 
+  @Test("A version that was open a moment ago frees its space when a write displaces it")
+  func recentlyOpen() async throws {
+    try await self.with(isLarge: true) { ann, _ in
+      let filesystem = ann.filesystem
+      let first = try await filesystem.put("/d/f", [1], as: ann.request).fileID
+      try await ann.save("/d/f", 2)
+      try await filesystem.group.setQuota(ofOwner: path("/ann"), limit: 2 * 4_096)
+      try await filesystem.group.countAll()
+      filesystem.refusedOpenFileRemovals.note(first, at: filesystem.now())
+      try await ann.save("/d/g", 3)
+      #expect(try await filesystem.newestRecord(first) == nil)
+    }
+  }
+
   @Test("A key survives saving and restoring, until it is revoked under any name")
   func keys() async throws {
     try await self.with { ann, bob in

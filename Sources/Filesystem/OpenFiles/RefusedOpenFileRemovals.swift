@@ -23,6 +23,13 @@ final class RefusedOpenFileRemovals: Sendable {
     }
   }
 
+  /// Forgets files that are known to be closed, so that removing them frees their space at once.
+  func forget(_ closed: Set<FileID>) {
+    self.refusalTimes.withLock { files in
+      for file in closed { files[file] = nil }
+    }
+  }
+
   func contains(_ file: FileID, at now: Int64) -> Bool {
     self.refusalTimes.withLock { $0[file].map { Self.isRecent($0, at: now) } ?? false }
   }

@@ -166,6 +166,7 @@ struct RoomMaker: Sendable {
   /// The files of this cluster that are certainly not open. A follower asks the leader if necessary.
   func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
     var closed: Set<FileID> = Set(files.filter { !self.member.mayBeOpen($0) })
+    defer { self.filesystem.refusedOpenFileRemovals.forget(closed) }
     if self.member.isLeading { return closed }
     var unknown = files.filter { $0.generation == self.member.generation && !closed.contains($0) }[...]
     let volume = try await self.filesystem.volumes.volume(of: self.member.generation)
