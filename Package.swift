@@ -84,7 +84,8 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
     .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
     .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
-    .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
+    // `CSymmetric` uses its private headers, which a minor release may change.
+    .package(url: "https://github.com/apple/swift-crypto", .upToNextMinor(from: "4.5.2")),
     .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     .package(url: "https://github.com/apple/swift-http-types", from: "1.8.0"),
     .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
@@ -344,8 +345,8 @@ let package = Package(
     tests(
       "TransportTests",
       [
-        "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore,
-        .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
+        "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
+        .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
       ]),
   ]
 )

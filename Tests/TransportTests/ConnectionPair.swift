@@ -49,7 +49,7 @@ final class ConnectionPair {
   var takesMessages = true
   /// Number of non-empty writes by each end.
   private(set) var writeCounts = (client: 0, server: 0)
-  private let caller: HTTP2Connection
+  let caller: HTTP2Connection
 
   /// - Parameter hasClient: Whether a correct client exists; otherwise the test writes the bytes.
   init(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import CNghttp2
 import GRPCCore
 import NIOCore
 import NIOEmbedded
@@ -301,6 +302,34 @@ struct HTTP2ConnectionTests {
     keepalive.recordActivity(at: time(135))
     #expect(keepalive.nextStep(at: time(135)) == .wait(until: time(136)))
     #expect(keepalive.nextStep(at: time(136)) == .end)
+  }
+
+  @Test("A connection without stream ids takes no new calls, and closes when the running ones have ended")
+  func lastStreamID() throws {
+    let pair = try ConnectionPair()
+    #expect(nghttp2_session_set_next_stream_id(pair.caller.session.session, .max - 2) == 0)
+    var calls: [HTTP2Stream] = []
+    for _ in 0..<2 {
+      #expect(pair.caller.canBeginCalls)
+      calls.append(pair.call([[1]]))
+      pair.move()
+    }
+    #expect(!pair.caller.canBeginCalls && pair.client.isActive)
+    for served in pair.served { served.answer() }
+    pair.move()
+    #expect(calls.map { $0.finalStatus?.status.code } == [.ok, .ok])
+    #expect(!pair.client.isActive)
+  }
+
+  @Test("Data for a call that the server has ended does not end the connection")
+  func lateData() throws {
+    let pair = try ConnectionPair(hasClient: false)
+    try pair.server.writeInbound(ByteBuffer(bytes: Self.preface + Self.frame(1, flags: 4, stream: 1, Self.fields())))
+    pair.served.first?.answer()
+    pair.move()
+    let late = Array(repeatElement(Self.frame(0, stream: 1, [0]), count: 20_000).joined())
+    try pair.server.writeInbound(ByteBuffer(bytes: late + Self.frame(1, flags: 4, stream: 3, Self.fields())))
+    #expect(pair.server.isActive && pair.served.count == 2)
   }
 
   /// Decompression that the test runs when it chooses.

@@ -210,7 +210,7 @@ final class HTTP2Connection: ChannelInboundHandler {
       }
       if changed.isEmpty, writable.isEmpty { break }
     }
-    if self.events.isPeerGoingAway { self.reportEnding() }
+    if self.events.isPeerGoingAway || self.session.isOutOfStreamIDs { self.reportEnding() }
     if let context {
       self.keepalive.updateIdleTime(hasStreams: !self.events.streams.isEmpty, at: context.eventLoop.now)
     }

@@ -14,7 +14,7 @@ final class HTTP2Session {
   }
 
   private let events: HTTP2Events
-  private let session: OpaquePointer
+  let session: OpaquePointer
 
   init(_ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities) throws(ConnectionError)
   {
@@ -26,6 +26,8 @@ final class HTTP2Session {
     nghttp2_option_set_no_closed_streams(option, 1)
     // `FrameRateLimits` counts resets instead, and tells the peer why the connection ends.
     nghttp2_option_set_stream_reset_rate_limit(option, .max, .max)
+    // A correct client sends data until it learns that its upload was refused.
+    blocktree_nghttp2_allow_late_data(option)
     nghttp2_option_set_max_outbound_ack(option, limits.maxControlFrameBurst)
     let fieldFrameCount = TransportLimits.maxHeaderListByteCount / TransportLimits.maxFrameByteCount + 8
     nghttp2_option_set_max_continuations(option, fieldFrameCount)
@@ -100,6 +102,9 @@ final class HTTP2Session {
   }
 
   // MARK: Streams
+
+  /// Whether the last stream id is taken, so that further calls need a new connection (RFC 9113, 5.1.1).
+  var isOutOfStreamIDs: Bool { nghttp2_session_get_next_stream_id(self.session) > Int32.max }
 
   /// Returns the number of the new stream; nil when the session takes no more.
   func submitRequest(_ stream: HTTP2Stream, _ fields: OutgoingHeaders) -> Int32? {
