@@ -239,13 +239,16 @@ compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simul
 	$(compile-simulator) -o $@ $<
 
 .PHONY: lint
-lint: check-english check-format check-go check-imports check-lines check-links check-paths check-schema check-generated ## Checks all that needs no tests.
+lint: check-english check-format check-go check-imports check-lines check-links check-paths check-python check-schema check-generated ## Checks all that needs no tests.
 
 .PHONY: format
-format: ## Formats all Swift and Go code.
+format: ## Formats Swift, Go and Python code.
 	swift format format --in-place --parallel --recursive $(FORMATTED)
 	@scripts/install-packages $(GO_PACKAGES)
 	gofmt -l -w $$(git ls-files '*.go')
+	@scripts/install-packages $(LINT_PACKAGES)
+	@scripts/install-python
+	scripts/check-python --format
 
 .PHONY: generate
 generate: ## Makes the generated code anew from Schema.
@@ -288,6 +291,12 @@ check-links: ## Checks that links between the files of the project lead somewher
 check-paths: ## Checks that no file names a place of one machine.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-paths
+
+.PHONY: check-python
+check-python: ## Checks Python code with ruff and mypy.
+	@scripts/install-packages $(LINT_PACKAGES)
+	@scripts/install-python
+	scripts/check-python
 
 .PHONY: check-schema
 check-schema: ## Lints Schema and checks that it breaks no earlier version of itself.
