@@ -515,7 +515,8 @@ extension Blocktree_V1_FilesystemService {
     /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
     /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
     /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
-    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN and OPERATION_TOO_OLD.
+    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
+    /// >   OPERATION_REUSED.
     /// > 
     /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
     /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
@@ -630,7 +631,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-        /// > also own the file, or have permission to write it.
+        /// > also own the file, or have permission to write it. A former version cannot get another name.
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
@@ -673,11 +674,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
         /// > permission to write the file, or to write the directory if the file is new.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-        /// > FENCED and OUT_OF_ORDER.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
@@ -1263,7 +1264,8 @@ extension Blocktree_V1_FilesystemService {
     /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
     /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
     /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
-    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN and OPERATION_TOO_OLD.
+    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
+    /// >   OPERATION_REUSED.
     /// > 
     /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
     /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
@@ -1378,7 +1380,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-        /// > also own the file, or have permission to write it.
+        /// > also own the file, or have permission to write it. A former version cannot get another name.
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
@@ -1421,11 +1423,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
         /// > permission to write the file, or to write the directory if the file is new.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-        /// > FENCED and OUT_OF_ORDER.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
@@ -2009,7 +2011,8 @@ extension Blocktree_V1_FilesystemService {
     /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
     /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
     /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
-    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN and OPERATION_TOO_OLD.
+    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
+    /// >   OPERATION_REUSED.
     /// > 
     /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
     /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
@@ -2124,7 +2127,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-        /// > also own the file, or have permission to write it.
+        /// > also own the file, or have permission to write it. A former version cannot get another name.
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
@@ -2168,11 +2171,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
         /// > permission to write the file, or to write the directory if the file is new.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-        /// > FENCED and OUT_OF_ORDER.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_WriteRequest` messages.
@@ -3892,7 +3895,8 @@ extension Blocktree_V1_FilesystemService {
     /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
     /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
     /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
-    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN and OPERATION_TOO_OLD.
+    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
+    /// >   OPERATION_REUSED.
     /// > 
     /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
     /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
@@ -4032,7 +4036,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-        /// > also own the file, or have permission to write it.
+        /// > also own the file, or have permission to write it. A former version cannot get another name.
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
@@ -4085,11 +4089,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
         /// > permission to write the file, or to write the directory if the file is new.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-        /// > FENCED and OUT_OF_ORDER.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -4798,7 +4802,8 @@ extension Blocktree_V1_FilesystemService {
     /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
     /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
     /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
-    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN and OPERATION_TOO_OLD.
+    /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
+    /// >   OPERATION_REUSED.
     /// > 
     /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
     /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
@@ -5003,7 +5008,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-        /// > also own the file, or have permission to write it.
+        /// > also own the file, or have permission to write it. A former version cannot get another name.
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
@@ -5076,11 +5081,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
         /// > permission to write the file, or to write the directory if the file is new.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-        /// > FENCED and OUT_OF_ORDER.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -6196,7 +6201,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-    /// > also own the file, or have permission to write it.
+    /// > also own the file, or have permission to write it. A former version cannot get another name.
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
     /// > LIMIT_REACHED for more than 1,000 names.
@@ -6259,11 +6264,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+    /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
     /// > permission to write the file, or to write the directory if the file is new.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-    /// > FENCED and OUT_OF_ORDER.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+    /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -7273,7 +7278,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-    /// > also own the file, or have permission to write it.
+    /// > also own the file, or have permission to write it. A former version cannot get another name.
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
     /// > LIMIT_REACHED for more than 1,000 names.
@@ -7344,11 +7349,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+    /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
     /// > permission to write the file, or to write the directory if the file is new.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-    /// > FENCED and OUT_OF_ORDER.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+    /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

@@ -1450,11 +1450,23 @@ public nonisolated struct Blocktree_V1_WriteRequest: Sendable {
   /// bytes.
   public var zeros: UInt64 = 0
 
+  /// Ends the write: the size of the data and zeros in all messages, including this one. Only in the last message. See
+  /// `WriteHeader.ends_explicitly`.
+  public var totalByteCount: UInt64 {
+    get {_totalByteCount ?? 0}
+    set {_totalByteCount = newValue}
+  }
+  /// Returns true if `totalByteCount` has been explicitly set.
+  public var hasTotalByteCount: Bool {self._totalByteCount != nil}
+  /// Clears the value of `totalByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearTotalByteCount() {self._totalByteCount = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _header: Blocktree_V1_WriteHeader? = nil
+  fileprivate var _totalByteCount: UInt64? = nil
 }
 
 /// Says how to write.
@@ -1635,6 +1647,14 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public var hasAnnouncedByteCount: Bool {_storage._announcedByteCount != nil}
   /// Clears the value of `announcedByteCount`. Subsequent reads from it will return its default value.
   public mutating func clearAnnouncedByteCount() {_uniqueStorage()._announcedByteCount = nil}
+
+  /// Whether the last message will have `total_byte_count`. If it is missing or wrong, the error is UPLOAD_INCOMPLETE,
+  /// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written. Earlier releases ignore both
+  /// fields, so a client must still cancel a write that it cannot complete.
+  public var endsExplicitly: Bool {
+    get {_storage._endsExplicitly}
+    set {_uniqueStorage()._endsExplicitly = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1991,7 +2011,8 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
   public var openFile: String = String()
 
   /// The new lock for the range, which replaces all locks that this opening has there. SHARED needs a file that was
-  /// opened for reading, EXCLUSIVE one that was opened for writing.
+  /// opened for reading, EXCLUSIVE one that was opened for writing. For the byte of flock(2) alone, reading is enough;
+  /// earlier releases refuse that.
   public var kind: Blocktree_V1_LockKind = .unspecified
 
   /// The first byte. Files have at most 2^50 bytes, so locks after that never conflict with locks on the content. By
@@ -2375,6 +2396,14 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   public var withVersions: Bool {
     get {_storage._withVersions}
     set {_uniqueStorage()._withVersions = newValue}
+  }
+
+  /// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
+  /// That happens with a very long name, without space, and in a cluster whose members only store. Earlier releases
+  /// ignore this field, and delete the file.
+  public var prefersTrash: Bool {
+    get {_storage._prefersTrash}
+    set {_uniqueStorage()._prefersTrash = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -5138,7 +5167,7 @@ nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0\u{3}total_byte_count\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5149,6 +5178,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.data) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.zeros) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._totalByteCount) }()
       default: break
       }
     }
@@ -5168,6 +5198,9 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
     if self.zeros != 0 {
       try visitor.visitSingularUInt64Field(value: self.zeros, fieldNumber: 3)
     }
+    try { if let v = self._totalByteCount {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5175,6 +5208,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
     if lhs._header != rhs._header {return false}
     if lhs.data != rhs.data {return false}
     if lhs.zeros != rhs.zeros {return false}
+    if lhs._totalByteCount != rhs._totalByteCount {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5182,7 +5216,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5205,6 +5239,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _keptSeconds: UInt32 = 0
     var _isFirstAttempt: Bool = false
     var _announcedByteCount: UInt64? = nil
+    var _endsExplicitly: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5235,6 +5270,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _keptSeconds = source._keptSeconds
       _isFirstAttempt = source._isFirstAttempt
       _announcedByteCount = source._announcedByteCount
+      _endsExplicitly = source._endsExplicitly
     }
   }
 
@@ -5273,6 +5309,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 46: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
         case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
         case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
+        case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
         default: break
         }
       }
@@ -5345,6 +5382,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       try { if let v = _storage._announcedByteCount {
         try visitor.visitSingularUInt64Field(value: v, fieldNumber: 48)
       } }()
+      if _storage._endsExplicitly != false {
+        try visitor.visitSingularBoolField(value: _storage._endsExplicitly, fieldNumber: 49)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5374,6 +5414,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
         if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
         if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
+        if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -6337,7 +6378,7 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -6350,6 +6391,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
     var _expected: Blocktree_V1_RemovedFile? = nil
     var _minimumAgeSeconds: UInt32 = 0
     var _withVersions: Bool = false
+    var _prefersTrash: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6370,6 +6412,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       _expected = source._expected
       _minimumAgeSeconds = source._minimumAgeSeconds
       _withVersions = source._withVersions
+      _prefersTrash = source._prefersTrash
     }
   }
 
@@ -6398,6 +6441,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         case 8: try { try decoder.decodeSingularMessageField(value: &_storage._expected) }()
         case 9: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
         case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
+        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
         default: break
         }
       }
@@ -6440,6 +6484,9 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       if _storage._withVersions != false {
         try visitor.visitSingularBoolField(value: _storage._withVersions, fieldNumber: 10)
       }
+      if _storage._prefersTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._prefersTrash, fieldNumber: 11)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6459,6 +6506,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         if _storage._expected != rhs_storage._expected {return false}
         if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
         if _storage._withVersions != rhs_storage._withVersions {return false}
+        if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -533,6 +533,10 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
   /// Clears the value of `versions`. Subsequent reads from it will return its default value.
   public mutating func clearVersions() {self._versions = nil}
 
+  /// For a directory with readcaps, from format level 3: the keys for `CompletedOperation.request_digest` of at most 16
+  /// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
+  public var requestKeys: [Data] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1335,7 +1339,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ExtendedAttributes"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0\u{1}versions\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0\u{1}versions\0\u{3}request_keys\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1345,6 +1349,7 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.attributes) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self._versions) }()
+      case 3: try { try decoder.decodeRepeatedBytesField(value: &self.requestKeys) }()
       default: break
       }
     }
@@ -1361,12 +1366,16 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
     try { if let v = self._versions {
       try visitor.visitSingularBytesField(value: v, fieldNumber: 2)
     } }()
+    if !self.requestKeys.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.requestKeys, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ExtendedAttributes, rhs: Blocktree_V1_ExtendedAttributes) -> Bool {
     if lhs.attributes != rhs.attributes {return false}
     if lhs._versions != rhs._versions {return false}
+    if lhs.requestKeys != rhs.requestKeys {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

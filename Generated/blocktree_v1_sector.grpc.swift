@@ -392,8 +392,8 @@ extension Blocktree_V1_SectorService {
         /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
         /// > 
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-        /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+        /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CommitRequest` messages.
@@ -744,8 +744,8 @@ extension Blocktree_V1_SectorService {
         /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
         /// > 
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-        /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+        /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -1095,8 +1095,8 @@ extension Blocktree_V1_SectorService {
         /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
         /// > 
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-        /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+        /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CommitRequest` message.
@@ -2047,8 +2047,8 @@ extension Blocktree_V1_SectorService {
         /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
         /// > 
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-        /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+        /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -2540,8 +2540,8 @@ extension Blocktree_V1_SectorService {
         /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
         /// > 
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-        /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+        /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -3103,8 +3103,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
     /// > 
     /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-    /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-    /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+    /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+    /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -3630,8 +3630,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
     /// > 
     /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-    /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-    /// > LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+    /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+    /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
     ///
     /// - Parameters:
     ///   - message: request message to send.

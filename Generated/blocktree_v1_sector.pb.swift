@@ -393,6 +393,9 @@ public nonisolated struct Blocktree_V1_FindOperationResponse: Sendable {
   /// The stored result; see CompletedOperation.
   public var result: Data = Data()
 
+  /// The stored digest of the request; empty for none. See CompletedOperation.
+  public var requestDigest: Data = Data()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -835,6 +838,10 @@ public nonisolated struct Blocktree_V1_CompletedOperation: Sendable {
 
   /// The result to store for retries, at most 64 bytes.
   public var result: Data = Data()
+
+  /// A digest of the request, at most 64 bytes, by which a filesystem service tells a retry from another request. Its
+  /// key is unknown to the sector service. A cluster stores it from format level 3, and ignores it before.
+  public var requestDigest: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1787,7 +1794,7 @@ nonisolated extension Blocktree_V1_FindOperationRequest: SwiftProtobuf.Message, 
 
 nonisolated extension Blocktree_V1_FindOperationResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FindOperationResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}was_applied\0\u{1}result\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}was_applied\0\u{1}result\0\u{3}request_digest\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1797,6 +1804,7 @@ nonisolated extension Blocktree_V1_FindOperationResponse: SwiftProtobuf.Message,
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBoolField(value: &self.wasApplied) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.result) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.requestDigest) }()
       default: break
       }
     }
@@ -1809,12 +1817,16 @@ nonisolated extension Blocktree_V1_FindOperationResponse: SwiftProtobuf.Message,
     if !self.result.isEmpty {
       try visitor.visitSingularBytesField(value: self.result, fieldNumber: 2)
     }
+    if !self.requestDigest.isEmpty {
+      try visitor.visitSingularBytesField(value: self.requestDigest, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_FindOperationResponse, rhs: Blocktree_V1_FindOperationResponse) -> Bool {
     if lhs.wasApplied != rhs.wasApplied {return false}
     if lhs.result != rhs.result {return false}
+    if lhs.requestDigest != rhs.requestDigest {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2533,7 +2545,7 @@ nonisolated extension Blocktree_V1_SetTaskResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Blocktree_V1_CompletedOperation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".CompletedOperation"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{1}result\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{1}result\0\u{3}request_digest\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2543,6 +2555,7 @@ nonisolated extension Blocktree_V1_CompletedOperation: SwiftProtobuf.Message, Sw
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.result) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.requestDigest) }()
       default: break
       }
     }
@@ -2559,12 +2572,16 @@ nonisolated extension Blocktree_V1_CompletedOperation: SwiftProtobuf.Message, Sw
     if !self.result.isEmpty {
       try visitor.visitSingularBytesField(value: self.result, fieldNumber: 2)
     }
+    if !self.requestDigest.isEmpty {
+      try visitor.visitSingularBytesField(value: self.requestDigest, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_CompletedOperation, rhs: Blocktree_V1_CompletedOperation) -> Bool {
     if lhs._operation != rhs._operation {return false}
     if lhs.result != rhs.result {return false}
+    if lhs.requestDigest != rhs.requestDigest {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -35,7 +35,7 @@ type FilesystemServiceClient interface {
 	// Errors: WRONG_TYPE for other files.
 	ReadSymbolicLink(ctx context.Context, in *ReadSymbolicLinkRequest, opts ...grpc.CallOption) (*ReadSymbolicLinkResponse, error)
 	// Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-	// also own the file, or have permission to write it.
+	// also own the file, or have permission to write it. A former version cannot get another name.
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
 	// LIMIT_REACHED for more than 1,000 names.
@@ -46,11 +46,11 @@ type FilesystemServiceClient interface {
 	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
 	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
-	// Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
 	// permission to write the file, or to write the directory if the file is new.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-	// FENCED and OUT_OF_ORDER.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
 	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
@@ -649,7 +649,7 @@ type FilesystemServiceServer interface {
 	// Errors: WRONG_TYPE for other files.
 	ReadSymbolicLink(context.Context, *ReadSymbolicLinkRequest) (*ReadSymbolicLinkResponse, error)
 	// Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
-	// also own the file, or have permission to write it.
+	// also own the file, or have permission to write it. A former version cannot get another name.
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
 	// LIMIT_REACHED for more than 1,000 names.
@@ -660,11 +660,11 @@ type FilesystemServiceServer interface {
 	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
 	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	Read(*ReadRequest, FilesystemService_ReadServer) error
-	// Writes a file. The first message has the header, and can have data; the other messages have data only. Needs
+	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
 	// permission to write the file, or to write the directory if the file is new.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR,
-	// FENCED and OUT_OF_ORDER.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
+	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
 	Write(FilesystemService_WriteServer) error
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//

@@ -38,8 +38,8 @@ type SectorServiceClient interface {
 	// inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
 	//
 	// Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-	// LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+	// files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
@@ -316,8 +316,8 @@ type SectorServiceServer interface {
 	// inodes without names, with numbers from AllocateInodes. Only filesystem services can change names and directories.
 	//
 	// Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
-	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; GENERATION_UNKNOWN; for credential files also
-	// LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
+	// files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones

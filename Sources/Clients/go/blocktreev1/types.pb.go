@@ -271,6 +271,11 @@ func (*SpaceLimit_Owner) isSpaceLimit_Scope() {}
 // Identifies a change, so that a retry does not apply it again: the answer to a retry is that of the first attempt.
 // Without an id, a client that gets no answer cannot know whether the change was applied. Refusals are not stored; see
 // FilesystemService.CancelOperation.
+//
+// An id stands for one request, including its data. From format level 3, a cluster refuses another request with
+// OPERATION_REUSED. A retry may divide its data into other messages, and may use another opening of the same file. It
+// may also change `lease_holder`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the announced sizes, and a
+// KnownFile beside a path.
 type OperationId struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
