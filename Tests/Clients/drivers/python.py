@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The driver for the Python package. ../README.md describes its requests."""
+
+import json
+import multiprocessing
+import os
+import shutil
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import blocktree
+
+domain: blocktree.Domain
+last_info: Any = None
+output_lock = threading.Lock()
+
+
+def write_own_path(path: str) -> None:
+    domain.write(path, path.encode())
+
+
+class Wrapped:
+    """Wraps a generator as a progress bar does: it looks like a list, but yields its items only once."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = pieces
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (piece for piece in self._pieces)
+
+
+class Request:
+    """A running request. Each operation is a method."""
+
+    def __init__(self, number: int) -> None:
+        self._number = number
+        self.resumed = threading.Semaphore(0)
+
+    def perform(self, op: str, **fields: Any) -> None:
+        try:
+            self._print(value=getattr(self, op)(**fields))
+        except BaseException as error:
+            reason, may_be_done = getattr(error, "reason", ""), getattr(error, "may_be_done", False)
+            self._print(error={"reason": reason or "", "may_be_done": may_be_done, "text": repr(error)})
+
+    def _print(self, **fields: Any) -> None:
+        with output_lock:
+            print(json.dumps({"id": self._number, **fields}), flush=True)
+
+    def _pause(self) -> None:
+        self._print(event="paused")
+        self.resumed.acquire()
+
+    def connect(self, profile: str, timeout: float) -> None:
+        global domain
+        domain = blocktree.connect(profile, timeout=timeout)
+
+    def stat(self, path: str) -> int:
+        global last_info
+        last_info = info = domain.stat(path)
+        return info.size
+
+    def mkdir(self, path: str) -> None:
+        domain.make_directory(path)
+
+    def remove(self, path: str, **options: Any) -> None:
+        domain.remove(path, **options)
+
+    def rename(self, path: str, to: str, **options: Any) -> None:
+        domain.rename(path, to, **options)
+
+    def write(self, path: str, text: str, if_unchanged: bool = False, **options: Any) -> None:
+        if if_unchanged:
+            options["if_unchanged"] = last_info
+        domain.write(path, text.encode(), **options)
+
+    def append(self, path: str, text: str) -> None:
+        domain.append(path, text.encode())
+
+    def upload(self, path: str, file: str) -> None:
+        with open(file, "rb") as source:
+            domain.write(path, source)
+
+    def stream(self, path: str, file: str, at: int = -1, then: str = "") -> None:
+        def pieces() -> Iterator[bytes]:
+            with open(file, "rb") as source:
+                while True:
+                    if source.tell() == at:
+                        if then != "pause":
+                            raise EOFError if then == "fail" else KeyboardInterrupt
+                        self._pause()
+                    if not (piece := source.read(64 << 10)):
+                        return
+                    yield piece
+
+        domain.write(path, Wrapped(pieces()))
+
+    def download(self, path: str, file: str) -> None:
+        with domain.open(path) as source, open(file, "wb") as target:
+            shutil.copyfileobj(source, target)
+
+    def workers(self, paths: list[str]) -> None:
+        with multiprocessing.get_context("fork").Pool(3) as pool:
+            pool.map(write_own_path, paths, 1)
+
+    def list(self, path: str) -> list[str]:
+        return [entry.name for entry in domain.list(path)]
+
+    def watch(self, path: str) -> None:
+        for number, report in enumerate(domain.watch(path)):
+            if number == 0:
+                self._print(event="watching")
+            for event in report.events:
+                self._print(event="changed", value=event.path)
+
+    def lock(self, path: str, shared: bool = False, wait: bool = False) -> None:
+        with domain.lock(path, shared=shared, timeout=None if wait else 0) as lock:
+            self._print(event="locked", value=lock.token)
+            self._pause()
+
+    def host(self, path: str, service: str) -> None:
+        def handle(message: blocktree.Message) -> bytes:
+            if message.data == b"refuse":
+                raise blocktree.Refusal("as requested")
+            if message.data == b"pause":
+                self._pause()
+            self._print(event="handled", value=message.data[:16].decode())
+            return bytes((1 << 20) + 1) if message.data == b"large" else message.data
+
+        domain.host(path, {service: handle})
+
+    def call(self, path: str, service: str, text: str) -> str:
+        return domain.call(path, service, text.encode(), timeout=domain.timeout).decode()
+
+    def send(self, path: str, service: str, text: str) -> None:
+        domain.send(path, service, text.encode())
+
+
+def main() -> None:
+    requests: dict[int, Request] = {}
+    # A forked worker closes sys.stdin, and would wait forever if this thread were reading from that object.
+    with open(os.dup(sys.stdin.fileno())) as lines:
+        for line in lines:
+            fields = json.loads(line)
+            number = fields.pop("id")
+            if fields["op"] == "resume":
+                requests[number].resumed.release()
+            else:
+                requests[number] = Request(number)
+                threading.Thread(target=requests[number].perform, kwargs=fields, daemon=True).start()
+
+
+if __name__ == "__main__":
+    main()

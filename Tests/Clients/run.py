@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the scenarios for clients against drivers, with real processes. README.md describes a driver."""
+
+import argparse
+import contextlib
+import itertools
+import os
+import re
+import shlex
+import signal
+import sys
+import tempfile
+import time
+import traceback
+from pathlib import Path
+
+from domains import Domain
+from scenarios import TABLE, Scenario
+from scene import Scene
+
+
+def play(scenario: Scenario, domain: Domain, folder: Path, command: list[str]) -> str:
+    if scenario.needs_fuse and not os.access("/dev/fuse", os.W_OK):
+        return "skipped"
+    try:
+        with Scene(domain, folder, command) as scene:
+            scenario.play(scene, scene.connect())
+    except Exception:
+        traceback.print_exc(file=sys.stdout)
+        return "FAILED"
+    return "ok"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--programs", type=Path, required=True, metavar="DIR", help="the folder of btnode and btrpc")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="a regular expression for names of scenarios")
+    parser.add_argument("drivers", nargs="+", type=shlex.split, metavar="DRIVER", help="a command that starts a driver")
+    options = parser.parse_args()
+    chosen = [scenario for scenario in TABLE if re.search(options.only, scenario.play.__name__)]
+    if not chosen:
+        parser.error(f"no scenario matches {options.only}")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+    outcomes = []
+    with tempfile.TemporaryDirectory() as scratch, contextlib.ExitStack() as cleanup:
+        # Mounts must not store their copies and logs in the user's home.
+        os.environ.update(XDG_STATE_HOME=scratch, XDG_DATA_HOME=scratch)
+        domains = {}
+        for kind in {scenario.domain for scenario in chosen}:
+            domains[kind] = kind(options.programs.resolve(), Path(scratch, kind.__name__))
+            cleanup.callback(domains[kind].close)
+            domains[kind].create()
+        for number, (command, scenario) in enumerate(itertools.product(options.drivers, chosen)):
+            start = time.monotonic()
+            outcomes.append(play(scenario, domains[scenario.domain], Path(scratch, f"scene{number}"), command))
+            name = f"{Path(command[-1]).name}: {scenario.play.__name__}"
+            print(f"{outcomes[-1]:7} {time.monotonic() - start:5.1f} s  {name}", flush=True)
+    print(", ".join(f"{outcomes.count(outcome)} {outcome}" for outcome in sorted(set(outcomes))))
+    return int("FAILED" in outcomes)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

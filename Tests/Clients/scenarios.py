@@ -1,0 +1,511 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The table of scenarios, in the order of the duties in docs/clients.md."""
+
+import contextlib
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+from domains import Domain, ProxiedDomain, ReplicatedDomain
+from driver import Driver, Request
+from expectations import eventually, expect, expect_equal
+from scene import Scene
+
+KIB, MIB = 1 << 10, 1 << 20
+FORMER = b"the former content"
+
+Play = Callable[[Scene, Driver], None]
+
+
+@dataclass(frozen=True)
+class Scenario:
+    play: Play
+    domain: type[Domain]
+    needs_fuse: bool
+
+
+TABLE: list[Scenario] = []
+
+
+def scenario(domain: type[Domain] = ProxiedDomain, *, needs_fuse: bool = False) -> Callable[[Play], None]:
+    return lambda play: TABLE.append(Scenario(play, domain, needs_fuse))
+
+
+# Paths and redirects
+
+
+@scenario()
+def bad_paths_are_refused(scene: Scene, client: Driver) -> None:
+    scene.put(scene.file, FORMER)
+    for path in ["a.txt", ".", "a/b", "/a\0b", "/" + "n" * 256, "/long" * 1000]:
+        client.start("stat", path).fails("INVALID_PATH")
+        client.start("write", path, text="new").fails("INVALID_PATH")
+        client.start("rename", path, to="b.txt").fails("INVALID_PATH")
+        client.start("rename", scene.file, to=path).fails("INVALID_PATH")
+    expect_equal(scene.content(scene.file), FORMER)
+
+
+@scenario()
+def refusals_have_their_reason(scene: Scene, client: Driver) -> None:
+    source, _ = scene.source(2 * MIB)
+    client.start("stat", scene.file).fails("NOT_FOUND")
+    client.start("upload", scene.file + "/below", file=source).fails("NOT_FOUND")
+    client.start("stream", scene.directory, file=source).fails("IS_DIRECTORY")
+    client.do("write", scene.file, text="")
+    client.start("mkdir", scene.file).fails("ALREADY_EXISTS")
+    client.start("remove", scene.directory).fails("NOT_EMPTY")
+    client.start("call", "/", service=scene.service, text="").fails("NO_SUCH_SERVICE")
+
+
+@scenario(ReplicatedDomain)
+def redirects_are_followed(scene: Scene, client: Driver) -> None:
+    site = scene.site_directory()
+    source, content = scene.source(2 * MIB)
+    client.do("upload", f"{site}/a", file=source)
+    client.do("rename", f"{site}/a", to=f"{site}/b")
+    expect_equal(scene.content(f"{site}/b"), content)
+    expect_equal(client.do("list", site), ["b"])
+    client.start("rename", f"{site}/b", to=scene.file).fails("CROSS_GENERATION")
+    scene.domain.btrpc("ln", "-s", site, scene.file)
+    scene.expect_download(client, f"{scene.file}/b", content)
+    unlock(lock(client, f"{site}/b"))
+    scene.host(client, "/site")
+    expect_equal(client.do("call", "/site", service=scene.service, text="hello"), "hello")
+    # The site has no trash.
+    client.do("remove", f"{site}/b")
+    expect_equal(scene.names(site), [])
+
+
+@scenario(ReplicatedDomain)
+def redirected_stream_is_whole(scene: Scene, client: Driver) -> None:
+    path = scene.site_directory() + "/file"
+    source, content = scene.source(6 * MIB)
+    client.do("stream", path, file=source)
+    expect_equal(scene.content(path), content)
+
+
+# Retries and operation ids
+
+
+def without_answer(scene: Scene, client: Driver, is_done: Callable[[], bool], *request: str, **fields: Any) -> Request:
+    """Starts a change, and returns when it is made and its answer is lost. The client must have a session."""
+    scene.domain.proxy.lose_answers()
+    change = client.start(*request, **fields)
+    eventually("the change is made", is_done)
+    return change
+
+
+@scenario()
+def lost_answers_change_names_once(scene: Scene, client: Driver) -> None:
+    first, second = f"{scene.directory}/a", f"{scene.directory}/b"
+    client.do("mkdir", scene.file)
+
+    def check(names: list[str], *request: str, **fields: Any) -> None:
+        change = without_answer(scene, client, lambda: scene.names() == names, *request, **fields)
+        scene.domain.proxy.cut()
+        change.succeeds()
+
+    # Each of these would fail the second time.
+    check(["a", "file"], "mkdir", first)
+    check(["b", "file"], "rename", first, to=second)
+    check(["file"], "remove", second)
+
+
+@scenario()
+def retried_write_does_not_undo_a_later_one(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(10 * KIB)
+
+    def check(written: bytes, op: str, **fields: Any) -> None:
+        client.do(op, scene.file + "-first", **fields)
+        change = without_answer(scene, client, lambda: scene.content(scene.file) == written, op, scene.file, **fields)
+        scene.put(scene.file, b"later")
+        scene.domain.proxy.cut()
+        change.succeeds()
+        expect_equal(scene.content(scene.file), b"later")
+
+    scene.put(scene.file, FORMER)
+    check(b"new", "write", text="new")
+    check(content, "upload", file=source)
+
+
+@scenario()
+def lost_answer_appends_once(scene: Scene, client: Driver) -> None:
+    client.do("append", scene.file, text="a")
+    change = without_answer(scene, client, lambda: scene.content(scene.file) == b"ab", "append", scene.file, text="b")
+    scene.domain.proxy.cut()
+    if change.error():
+        change.fails(may_be_done=True)
+    expect_equal(scene.content(scene.file), b"ab")
+
+
+@scenario(ReplicatedDomain)
+def changes_survive_the_leader(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(MIB + 1)
+    is_working, is_killed = threading.Event(), threading.Event()
+
+    def work(name: str) -> list[str]:
+        files: list[str] = []
+        is_last = False
+        try:
+            while not is_last:
+                is_last = is_killed.is_set()
+                folder = f"{scene.directory}/{name}{len(files)}"
+                client.do("mkdir", folder)
+                client.do("upload", f"{folder}/new", file=source)
+                client.do("rename", f"{folder}/new", to=f"{folder}/file")
+                client.do("write", f"{folder}/gone", text="")
+                client.do("remove", f"{folder}/gone")
+                files.append(f"{folder}/file")
+                is_working.set()
+        finally:
+            is_working.set()
+        return files
+
+    with ThreadPoolExecutor(3) as pool:
+        results = pool.map(work, "abc")
+        try:
+            is_working.wait()
+            scene.domain.kill_leader()
+        finally:
+            is_killed.set()
+    for files in results:
+        expect_equal(scene.content(*files), content * len(files))
+
+
+@scenario(ReplicatedDomain)
+def workers_store_all_their_files(scene: Scene, client: Driver) -> None:
+    site = scene.site_directory()
+    paths = [f"{site}/{number}" for number in range(32)]
+    client.do("write", paths[0], text=paths[0])
+    client.do("workers", paths=paths[1:-1])
+    client.do("write", paths[-1], text=paths[-1])
+    expect_equal(len(scene.names(site)), len(paths))
+    expect_equal(scene.content(*paths), "".join(paths).encode())
+    client.start("workers", paths=[f"{site}/missing/file"]).fails("NOT_FOUND")
+
+
+@scenario()
+def overtaken_upload_succeeds(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(6 * MIB)
+    empty, _ = scene.source(0)
+    slow = client.start("stream", scene.file, file=source, at=5 * MIB, then="pause")
+    slow.events("paused")
+    # A session remembers 1,024 operations, and a page has 1,000 names.
+    names = [str(number) for number in range(1040)]
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda name: client.do("upload", f"{scene.directory}/{name}", file=empty), names))
+    slow.resume()
+    slow.succeeds()
+    expect_equal(scene.content(scene.file), content)
+    expect_equal(sorted(client.do("list", scene.directory)), sorted([*names, "file"]))
+
+
+# Unknown outcomes
+
+
+def connect_impatiently(scene: Scene) -> Driver:
+    """A client with a session, and with a timeout that is short enough to wait for."""
+    client = scene.connect(timeout=2)
+    eventually("the client has a session", lambda: not client.start("write", scene.file, text="").error())
+    return client
+
+
+@scenario()
+def unanswered_change_may_be_done(scene: Scene, _: Driver) -> None:
+    client = connect_impatiently(scene)
+    change = without_answer(scene, client, lambda: scene.names() == [], "remove", scene.file)
+    scene.domain.proxy.cut(refuse=True)
+    change.fails(may_be_done=True)
+
+
+@scenario()
+def expired_call_may_be_done(scene: Scene, client: Driver) -> None:
+    host = scene.host(client)
+    connect_impatiently(scene).start("call", "/", service=scene.service, text="pause").fails(may_be_done=True)
+    host.events("paused")
+
+
+# Transfers
+
+
+@scenario()
+def files_of_all_sizes_are_whole(scene: Scene, client: Driver) -> None:
+    for size in [0, 1, 128 * KIB, MIB + 1]:
+        source, content = scene.source(size)
+        client.do("upload", f"{scene.file}-uploaded", file=source)
+        client.do("stream", scene.file, file=source)
+        expect_equal(scene.content(scene.file, f"{scene.file}-uploaded"), content * 2)
+        expect_equal(client.do("stat", scene.file), size)
+        scene.expect_download(client, scene.file, content)
+
+
+def check_abandoned_streams(scene: Scene, client: Driver, incident: str) -> None:
+    source, _ = scene.source(2 * MIB)
+    scene.put(scene.file, FORMER)
+    # The end of a stream can race with its cancellation, so each case runs twice.
+    for at in [0, 128 * KIB, 320 * KIB, 2 * MIB] * 2:
+        for path in [scene.file, scene.file + "-new"]:
+            client.start("stream", path, file=source, at=at, then=incident).fails(may_be_done=None)
+    expect_equal(scene.content(scene.file), FORMER)
+    expect_equal(scene.names(), ["file"])
+
+
+@scenario()
+def broken_source_stores_nothing(scene: Scene, client: Driver) -> None:
+    check_abandoned_streams(scene, client, "fail")
+
+
+@scenario()
+def cancelled_upload_stores_nothing(scene: Scene, client: Driver) -> None:
+    check_abandoned_streams(scene, client, "cancel")
+
+
+@scenario()
+def interrupted_transfers_of_a_file_are_whole(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(8 * MIB)
+    proxy = scene.domain.proxy
+    proxy.cut_after(6 * MIB)
+    client.do("upload", scene.file, file=source)
+    expect(not proxy.is_cut_pending, "the upload was not interrupted")
+    expect_equal(scene.content(scene.file), content)
+    proxy.cut_after(3 * MIB)
+    scene.expect_download(client, scene.file, content)
+    expect(not proxy.is_cut_pending, "the download was not interrupted")
+
+
+def check_interrupted_stream(scene: Scene, client: Driver, at: int, interrupt: Callable[[], None]) -> None:
+    source, content = scene.source(at + MIB)
+    scene.put(scene.file, FORMER)
+    stream = client.start("stream", scene.file, file=source, at=at, then="pause")
+    stream.events("paused")
+    interrupt()
+    stream.resume()
+    expected = FORMER if stream.error() else content
+    expect_equal(scene.content(scene.file), expected)
+
+
+@scenario()
+def interrupted_stream_is_whole_or_fails(scene: Scene, client: Driver) -> None:
+    for at in [256 * KIB, 5 * MIB]:
+        check_interrupted_stream(scene, client, at, scene.domain.proxy.cut)
+
+
+@scenario(ReplicatedDomain)
+def stream_to_a_killed_leader_is_whole_or_fails(scene: Scene, client: Driver) -> None:
+    check_interrupted_stream(scene, client, 5 * MIB, scene.domain.kill_leader)
+
+
+# Trash, conditional writes and locks
+
+
+@scenario()
+def replaced_and_removed_files_are_kept(scene: Scene, client: Driver) -> None:
+    other = scene.file + "-other"
+    scene.put(scene.file, b"1")
+    client.do("write", scene.file, text="22")
+    client.do("upload", scene.file, file=scene.source(3)[0])
+    client.do("stream", scene.file, file=scene.source(4)[0])
+    client.do("write", other, text="55555")
+    client.do("rename", other, to=scene.file)
+    client.do("remove", scene.file)
+    expect_equal(scene.trash(), [("removed", 5)] + [("version", size) for size in range(1, 5)])
+    # The items in its trash must not prevent this.
+    client.do("remove", scene.directory)
+
+
+@scenario()
+def permanent_changes_keep_nothing(scene: Scene, client: Driver) -> None:
+    other = scene.file + "-other"
+    client.do("write", scene.file, text="1")
+    client.do("write", scene.file, text="22", permanent=True)
+    client.do("write", other, text="333")
+    client.do("rename", other, to=scene.file, permanent=True)
+    scene.put(scene.file, b"4444")
+    expect_equal(scene.trash(), [("version", 3)])
+    client.do("remove", scene.file, permanent=True)
+    expect_equal((scene.names(), scene.trash()), ([], []))
+
+
+@scenario()
+def only_an_unchanged_file_is_replaced(scene: Scene, client: Driver) -> None:
+    scene.put(scene.file, FORMER)
+    client.do("stat", scene.file)
+    writes = {text: client.start("write", scene.file, text=text, if_unchanged=True) for text in "abcd"}
+    winners = [text for text, write in writes.items() if not write.error()]
+    expect_equal(winners, [scene.content(scene.file).decode()])
+    for text in writes.keys() - winners:
+        writes[text].fails("FILE_CHANGED")
+    client.do("stat", scene.file)
+    client.do("remove", scene.file)
+    client.start("write", scene.file, text="new", if_unchanged=True).fails("FILE_CHANGED")
+    expect_equal(scene.names(), [])
+
+
+def lock(client: Driver, path: str, **options: bool) -> Request:
+    held = client.start("lock", path, **options)
+    held.events("paused")
+    return held
+
+
+def unlock(held: Request) -> int:
+    """Returns the fencing token."""
+    held.events("paused")
+    held.resume()
+    held.succeeds()
+    return held.events("locked")[0]
+
+
+@scenario()
+def locks_exclude_and_tokens_grow(scene: Scene, client: Driver) -> None:
+    scene.put(scene.file, FORMER)
+    first = lock(client, scene.file)
+    second = client.start("lock", scene.file, wait=True)
+    client.start("lock", scene.file).fails("LOCKED")
+    client.start("lock", scene.file, shared=True).fails("LOCKED")
+    expect_equal(second.events("locked", 0), [])
+    expect(0 < unlock(first) < unlock(second), "the fencing token has not grown")
+    readers = [lock(client, scene.file, shared=True) for _ in range(2)]
+    client.start("lock", scene.file).fails("LOCKED")
+    for reader in readers:
+        unlock(reader)
+    scene.domain.btrpc("lock", "--wait", 0, scene.file, "--", "true")
+    expect_equal(scene.content(scene.file), FORMER)
+
+
+# Watches
+
+
+@scenario()
+def many_watches_block_nothing(scene: Scene, client: Driver) -> None:
+    # A connection has 256 streams.
+    watches = []
+    for _ in range(270):
+        watches.append(client.start("watch", scene.directory))
+        watches[-1].events("watching")
+    client.do("write", scene.file, text="new")
+    scene.expect_download(client, scene.file, b"new")
+    for watch in watches:
+        expect_equal(watch.events("changed")[0], scene.file)
+
+
+@scenario()
+def watch_reports_changes_of_an_outage(scene: Scene, client: Driver) -> None:
+    watch = client.start("watch", scene.directory)
+    watch.events("watching")
+    scene.domain.proxy.cut(refuse=True)
+    scene.put(scene.file, b"new")
+    scene.domain.proxy.cut()
+    expect(watch.events("changed")[0] in (scene.file, scene.directory), "the watch reports another path")
+
+
+@scenario(ReplicatedDomain)
+def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> None:
+    scene.put(scene.file, FORMER)
+    lock(client, scene.file)
+    watch = client.start("watch", scene.directory)
+    watch.events("watching")
+    scene.host(client)
+    scene.domain.kill_leader()
+    client.do("mkdir", scene.file + "-new")
+    watch.events("changed")
+    client.start("lock", scene.file).fails("LOCKED")
+    eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
+
+
+# Messages
+
+
+@scenario()
+def sent_messages_are_handled_in_order(scene: Scene, client: Driver) -> None:
+    host = scene.host(client)
+    texts = ["pause", *map(str, range(20))]
+    for text in texts:
+        client.do("send", "/", service=scene.service, text=text)
+    host.events("paused")
+    host.resume()
+    expect_equal(host.events("handled", 1 + len(texts)), ["ready", *texts])
+
+
+@scenario()
+def busy_service_refuses_messages_and_loses_none(scene: Scene, client: Driver) -> None:
+    host = scene.host(client)
+    client.do("send", "/", service=scene.service, text="pause")
+    host.events("paused")
+    count = 0
+    while not (send := client.start("send", "/", service=scene.service, text=f"{count:<20000}")).error():
+        count += 1
+        expect(count <= 1100, "the service takes messages without a limit")
+    send.fails("MAILBOX_FULL")
+    host.resume()
+    expect_equal([int(text) for text in host.events("handled", 2 + count)[2:]], list(range(count)))
+
+
+@scenario()
+def failed_calls_leave_the_service_running(scene: Scene, client: Driver) -> None:
+    scene.host(client)
+    for text, reason in [("large", "MESSAGE_REFUSED"), ("refuse", "MESSAGE_REFUSED")]:
+        client.start("call", "/", service=scene.service, text=text).fails(reason, may_be_done=None)
+    client.start("call", "/", service=scene.service, text="x" * (MIB + 1)).fails("TOO_LARGE")
+    expect_equal(client.do("call", "/", service=scene.service, text="x" * MIB), "x" * MIB)
+
+
+@scenario()
+def interrupted_call_is_not_retried(scene: Scene, client: Driver) -> None:
+    host = scene.host(client)
+    call = client.start("call", "/", service=scene.service, text="pause")
+    host.events("paused")
+    scene.domain.proxy.cut()
+    call.fails(may_be_done=True)
+    host.resume()
+    eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
+    expect_equal(len(host.events("paused")), 1)
+
+
+# Mounts show the client's data
+
+
+@scenario(needs_fuse=True)
+def sendfile_in_a_mount_sends_appended_data(scene: Scene, client: Driver) -> None:
+    client.do("write", scene.file, text="line\n")
+    copy = scene.folder / "copy"
+    with scene.mount() as folder:
+        for count in range(1, 6):
+            # Repeated reads get a lease, and then the kernel caches the size.
+            for _ in range(3):
+                expect_equal((folder / "file").read_bytes(), b"line\n" * count)
+            client.do("append", scene.file, text="line\n")
+            # Python's `open` would call fstat, which refreshes the size.
+            source = os.open(folder / "file", os.O_RDONLY)
+            with copy.open("wb") as target:
+                while os.sendfile(target.fileno(), source, None, MIB):
+                    pass
+            os.close(source)
+            expect_equal(copy.read_bytes(), b"line\n" * (count + 1))
+
+
+@scenario(needs_fuse=True)
+def saved_file_is_whole_offline(scene: Scene, client: Driver) -> None:
+    def keeps(count: int) -> bool:
+        status = scene.domain.run("btrpc", "mount", "--status", folder).decode()
+        return f"{count} of {count} files are kept" in status
+
+    _, content = scene.source(8 * MIB)
+    client.do("write", scene.file, text=FORMER.decode())
+    with scene.mount("--keep") as folder:
+        eventually("the file is kept", lambda: keeps(1))
+        with (folder / "file").open("wb") as file:
+            # When the mount has copied a later file, it has also seen that this one is empty.
+            client.do("write", scene.file + "-later", text="later")
+            eventually("the later file is kept", lambda: keeps(2))
+            file.write(content)
+    scene.expect_download(client, scene.file, content)
+    scene.domain.proxy.cut(refuse=True)
+    with scene.mount("--keep", "--timeout", 1) as folder:
+        found = None
+        with contextlib.suppress(OSError):
+            found = (folder / "file").read_bytes()
+        if found != FORMER and (found is not None or keeps(2)):
+            expect_equal(found, content)
