@@ -78,6 +78,11 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
     /// The file to replace has changed since it was read, or was removed. Nothing was written.
     public static let fileChanged = Reason(rawValue: "FILE_CHANGED")
     public static let operationTooOld = Reason(rawValue: "OPERATION_TOO_OLD")
+    /// Another request was applied with this operation id. For an upload: an earlier attempt has stored the file, and
+    /// the source has changed since.
+    public static let operationReused = Reason(rawValue: "OPERATION_REUSED")
+    /// The process did not get all data of a write.
+    public static let uploadIncomplete = Reason(rawValue: "UPLOAD_INCOMPLETE")
     public static let sessionUnknown = Reason(rawValue: "SESSION_UNKNOWN")
     public static let versionGone = Reason(rawValue: "VERSION_GONE")
     public static let dataLoss = Reason(rawValue: "DATA_LOSS")

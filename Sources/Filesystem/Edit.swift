@@ -8,7 +8,7 @@ internal import Trust
 /// A request to change a directory. It can share a commit with other requests.
 struct DirectoryChangeRequest: Sendable {
   /// The operation id and its principal; nil for a request without an id.
-  let operation: (id: OperationID, principal: TreePath)?
+  let operation: IdentifiedOperation?
   /// Estimated size of the sectors to commit.
   let estimatedByteCount: Int
   /// The holder of leases that needs no recall for the names that the request changes.
@@ -149,9 +149,12 @@ struct Edit: Sendable {
   }
 
   /// Records that this edit completes a principal's operation.
-  mutating func complete(_ operation: OperationID, of principal: TreePath, about file: FileID?) {
-    self.operations.append(.init(id: operation, result: Filesystem.encode(file)))
-    self.sessionOwners[operation.session] = principal
+  mutating func complete(_ operation: IdentifiedOperation?, about file: FileID?) async throws(FilesystemError) {
+    guard let operation else { return }
+    let changed = self.directories.keys.sorted() + [file].compactMap(\.self)
+    let digest = try await RequestDigests(filesystem: self.filesystem).digest(of: operation, changing: changed)
+    self.operations.append(.init(id: operation.id, result: OperationResults.encode(file), requestDigest: digest))
+    self.sessionOwners[operation.id.session] = operation.principal
   }
 
   // MARK: Directories
@@ -455,6 +458,7 @@ struct Edit: Sendable {
   func sign() throws(FilesystemError) -> Commit {
     var commit = Commit()
     commit.operations = self.operations
+    commit.isForOtherCallers = !self.operations.isEmpty
     commit.requiredLocks = self.requiredLocks
     commit.leaseHolder = self.leaseHolder
     commit.failsOnOpenRemovals = self.failsIfRemovingOpenFile

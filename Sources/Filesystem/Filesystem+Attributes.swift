@@ -49,16 +49,12 @@ extension Filesystem {
     if let access = change.access, access.count > RecordLimits.accessEntriesMax {
       throw .tooLarge("access", limit: RecordLimits.accessEntriesMax, found: access.count)
     }
-    if let identified = request.identifiedOperation,
-      try await self.operationResult(of: identified.id, by: identified.principal, in: record.fileID.generation) != nil
-    {
+    if try await self.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
       return self.info(of: record, key: inode.key)
     }
     try await self.requireMaySetAttributes(change, of: record, mayWrite: mayWrite, request)
     var edit = Edit(self, caller: request.caller)
-    if let identified = request.identifiedOperation {
-      edit.complete(identified.id, of: identified.principal, about: record.fileID)
-    }
+    try await edit.complete(request.identifiedOperation, about: record.fileID)
     edit.setAttributes(
       of: record, change, extendedAttributes: try self.updatedExtendedAttributes(of: record, inode, after: change))
     return try await self.commit(&edit)?[record.fileID].map { self.info(of: $0, key: inode.key) }

@@ -25,9 +25,7 @@ extension Filesystem {
   ) async throws(FilesystemError) -> TrashItem? {
     _ = try request.writingPrincipal()
     // A retried removal no longer finds the name. Look for its result before resolving the path.
-    if let identified = request.identifiedOperation,
-      let file = try await self.operationResult(ofStepAt: path, identified.id, by: identified.principal)
-    {
+    if let file = try await self.results.find(request.identifiedOperation, at: path.fileReference) {
       guard let file,
         let parent = try await self.resolvedPath(of: path, for: request.caller, follow: false).parentWithinHome
       else {
@@ -42,10 +40,7 @@ extension Filesystem {
       }
       guard let found = place.found else {
         // The first attempt may have completed just now, or its result may be stored by another cluster.
-        if let identified = request.identifiedOperation,
-          let file = try await self.operationResult(
-            of: identified.id, by: identified.principal, in: parent.fileID.generation)
-        {
+        if let file = try await self.results.find(request.identifiedOperation, in: parent.fileID.generation) {
           guard let file else { return .some(nil) }
           return .some(try await self.trash.item(file, from: parent))
         }
@@ -120,18 +115,6 @@ extension Filesystem {
   /// The error for removing a directory whose name is not stored here: the root directory or the home.
   func errorForRootOrHome(_ place: ResolvedPath) -> FilesystemError {
     self.home.path.isRoot || place.path != self.home.path ? .permissionDenied : self.parentRedirection(upTo: nil)
-  }
-
-  /// The result of an operation on a name, for callers that do not know which generation it changes. For names directly
-  /// in the home, this is the generation that stores the home.
-  func operationResult(
-    ofStepAt name: some FileReferenceConvertible, _ operation: OperationID, by principal: TreePath
-  ) async throws(FilesystemError) -> FileID?? {
-    let fileReference = name.fileReference
-    let isDirect =
-      fileReference.fileByID.map { $0.file == self.home.fileID } ?? (fileReference.path.parent == self.home.path)
-    return try await self.operationResult(
-      of: operation, by: principal, in: isDirect ? self.home.fileID.generation : self.sectors.generation)
   }
 }
 

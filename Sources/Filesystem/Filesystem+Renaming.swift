@@ -19,8 +19,8 @@ extension Filesystem {
   ) async throws(FilesystemError) -> FileInfo {
     _ = try request.writingPrincipal()
     // A retried rename no longer finds the old name. Look for its result before resolving the paths.
-    if let identified = request.identifiedOperation,
-      let file = try await self.operationResult(ofStepAt: from, identified.id, by: identified.principal)
+    if let file = try await self.results.find(
+      request.identifiedOperation, at: from.fileReference, and: to.fileReference)
     {
       return self.info(of: try await self.recordAfterRename(of: file))
     }
@@ -31,9 +31,7 @@ extension Filesystem {
       }
       guard let moved = source.found else {
         // The first attempt may have completed just now, or its result may be stored by another cluster.
-        guard let identified = request.identifiedOperation,
-          let file = try await self.operationResult(
-            of: identified.id, by: identified.principal, in: sourceParent.fileID.generation)
+        guard let file = try await self.results.find(request.identifiedOperation, in: sourceParent.fileID.generation)
         else { throw .notFound }
         return try await self.recordAfterRename(of: file)
       }

@@ -31,19 +31,20 @@ extension Mode {
 }
 
 extension OperationContext {
-  init(_ caller: CallerIdentity, _ operation: Blocktree_V1_OperationId?) throws(FilesystemError) {
-    guard let operation else {
-      self.init(caller: caller)
-      return
-    }
-    do { try self.init(caller: caller, operation: OperationID(operation)) } catch {
-      throw .invalid(field: error.field)
-    }
+  init(_ caller: CallerIdentity, _ request: some IdentifiedRequest) throws(FilesystemError) {
+    self.init(caller: caller)
+    guard request.hasOperation else { return }
+    let operation = request.operation
+    do { self.operation = try OperationID(operation) } catch { throw .invalid(field: error.field) }
+    self.fingerprint = try RequestFingerprint(request)
     if !operation.leaseHolder.isEmpty { self.leaseHolder = try LeaseHolderID(request: operation.leaseHolder, caller) }
   }
 
-  init(_ caller: CallerIdentity, _ header: Blocktree_V1_WriteHeader) throws(FilesystemError) {
-    try self.init(caller, header.hasOperation ? header.operation : nil)
+  /// - Parameter content: nil while the data is still arriving. The context has no fingerprint then.
+  init(_ caller: CallerIdentity, _ header: Blocktree_V1_WriteHeader, content: ContentChecksum?) throws(FilesystemError)
+  {
+    try self.init(caller, header)
+    if let content { self.fingerprint?.add(content) } else { self.fingerprint = nil }
     if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
     self.defaultSecondsInTrash = header.keptSeconds
     self.isFirstAttempt = header.isFirstAttempt

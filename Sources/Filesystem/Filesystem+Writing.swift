@@ -139,9 +139,7 @@ extension Filesystem {
     _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ request: OperationContext,
     _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> FileInfo?? {
-    if let identified = request.identifiedOperation,
-      try await self.operationResult(of: identified.id, by: identified.principal, in: state.fileID.generation) != nil
-    {
+    if try await self.results.find(request.identifiedOperation, in: state.fileID.generation) != nil {
       return .some(try await self.newestRecord(state.fileID).map { self.info(of: $0, key: key) })
     }
     guard let known = try await self.newestVersion(state) else { return .some(nil) }
@@ -160,9 +158,7 @@ extension Filesystem {
     // More writes may follow, as when a program copies a large file into a mounted folder.
     edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .ownItems)
     if let lock { edit.requiredLocks = [lock] }
-    if let identified = request.identifiedOperation {
-      edit.complete(identified.id, of: identified.principal, about: state.fileID)
-    }
+    try await edit.complete(request.identifiedOperation, about: state.fileID)
     var draft = Edit.RecordDraft(known.record)
     edit.setContent(of: &draft, to: change)
     if let attributes {

@@ -437,9 +437,7 @@ package final class Filesystem: Sendable {
       let before = edit
       do throws(FilesystemError) {
         if let operation = request.operation {
-          if let result = try await self.operationResult(
-            of: operation.id, by: operation.principal, in: directory.fileID.generation)
-          {
+          if let result = try await self.results.find(operation, in: directory.fileID.generation) {
             outcomes.append(.repeated(result))
             continue
           }
@@ -447,9 +445,7 @@ package final class Filesystem: Sendable {
           if edit.operations.contains(where: { $0.id == operation.id }) { throw .contended }
         }
         let file = try await request.work(&edit)
-        if let operation = request.operation {
-          edit.complete(operation.id, of: operation.principal, about: file)
-        }
+        try await edit.complete(request.operation, about: file)
         outcomes.append(.performed(file))
       } catch {
         edit = before
@@ -609,38 +605,5 @@ package final class Filesystem: Sendable {
     }
   }
 
-  /// The inode that an operation was about, if the operation was already applied.
-  ///
-  /// - Parameter generation: the generation that the operation changes.
-  /// - Returns: nil when the operation was not applied; a nil inode when it was a removal.
-  func operationResult(
-    of operation: OperationID, by principal: TreePath, in generation: Generation
-  ) async throws(FilesystemError) -> FileID?? {
-    var bytes: [UInt8]?
-    let own = try await self.volumes.volume(of: self.sectors.generation)
-    do { bytes = try await own.result(of: operation, by: principal) } catch {
-      throw FilesystemError(error, sectorSize: self.sectors.sectorSize)
-    }
-    if bytes == nil, generation != self.sectors.generation {
-      // Sessions are opened at this process's own cluster. Another cluster knows a session only after completing an
-      // operation of it. If it has forgotten the session since, it refuses to register it again, so the operation is
-      // not applied twice.
-      let volume = try await self.volumes.volume(of: generation)
-      do { bytes = try await volume.result(of: operation, by: principal) } catch {
-        if error != .sessionUnknown { throw FilesystemError(error, sectorSize: volume.sectorSize) }
-      }
-    }
-    guard let bytes else { return nil }
-    if bytes == Self.cancelledResult { throw FilesystemError(.operationTooOld, sectorSize: self.sectors.sectorSize) }
-    guard bytes.count == 16 else { return .some(nil) }
-    func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
-    return FileID(generation: Generation(number(bytes[0..<8])), inode: InodeNumber(number(bytes[8..<16])))
-  }
-
-  /// Encodes the stored result of an operation: the inode that it was about, in 16 bytes; empty for a removal.
-  static func encode(_ file: FileID?) -> [UInt8] {
-    guard let file else { return [] }
-    return withUnsafeBytes(of: file.generation.rawValue.bigEndian, Array.init)
-      + withUnsafeBytes(of: file.inode.rawValue.bigEndian, Array.init)
-  }
+  var results: OperationResults { OperationResults(filesystem: self) }
 }

@@ -67,6 +67,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case fileChanged
   /// The write names a predecessor that is not the last change made through the open file.
   case outOfOrder
+  /// The write ended without its announced last message, or that message has another size.
+  case uploadIncomplete
   /// The process of the actor that owns the open file cannot be reached.
   case ownerUnreachable
   /// A background task must stop. Internal: clients never get this error.
@@ -143,6 +145,8 @@ extension FilesystemError: StatusConvertible {
       .init(.invalidArgument, "The path breaks a rule.", reason: "INVALID_PATH", ["rule": rule.rawValue])
     case .notFound: .init(.notFound, "The file does not exist.", reason: "NOT_FOUND")
     case .notOpen: .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")
+    case .uploadIncomplete:
+      .init(.invalidArgument, "The write did not end with the size of its data.", reason: "UPLOAD_INCOMPLETE")
     case .outOfOrder:
       .init(
         .failedPrecondition, "This write must continue the last one, but another write came between.",

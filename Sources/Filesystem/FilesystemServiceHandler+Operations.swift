@@ -93,7 +93,7 @@ extension FilesystemServiceHandler {
       FileReference(request),
       mode: Mode(request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o755),
       unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
-      parents: request.parents, OperationContext(caller, request.hasOperation ? request.operation : nil))
+      parents: request.parents, OperationContext(caller, request))
   }
 
   package func makeDirectory(
@@ -109,7 +109,7 @@ extension FilesystemServiceHandler {
     try await self.filesystem.makeSymbolicLink(
       FileReference(request), target: Array(request.target.utf8),
       unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
-      OperationContext(caller, request.hasOperation ? request.operation : nil))
+      OperationContext(caller, request))
   }
 
   package func makeSymbolicLink(
@@ -139,7 +139,7 @@ extension FilesystemServiceHandler {
       FileReference(request.existing, request.hasKnownExisting ? request.knownExisting : nil),
       as: FileReference(request),
       acceptsReaders: request.acceptsMoreReaders,
-      OperationContext(caller, request.hasOperation ? request.operation : nil))
+      OperationContext(caller, request))
   }
 
   package func makeLink(
@@ -152,7 +152,7 @@ extension FilesystemServiceHandler {
   func truncate(
     _ request: Blocktree_V1_TruncateRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
-    var asked = try OperationContext(caller, request.hasOperation ? request.operation : nil)
+    var asked = try OperationContext(caller, request)
     if request.toTrash { asked.replacementTrashPolicy = .filesAndEmptyDirectories }
     asked.minimumAgeForTrash = request.minimumAgeSeconds
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
@@ -174,7 +174,7 @@ extension FilesystemServiceHandler {
     guard !request.exchange || request.noReplace else { throw .invalid(field: "exchange") }
     guard !request.keepsMode || request.inheritsAccess else { throw .invalid(field: "keeps_mode") }
     guard request.replacedToTrash || !request.replacesContents else { throw .invalid(field: "replaces_contents") }
-    var asked = try OperationContext(caller, request.hasOperation ? request.operation : nil)
+    var asked = try OperationContext(caller, request)
     asked.replacementTrashPolicy =
       request.replacesContents ? .withContents : request.replacedToTrash ? .filesAndEmptyDirectories : .nothing
     asked.defaultSecondsInTrash = request.keptSeconds
@@ -206,12 +206,13 @@ extension FilesystemServiceHandler {
     }
     guard !request.hasExpected || request.kind == .unchanged else { throw .invalid(field: "expected") }
     guard request.toTrash || !request.withContents else { throw .invalid(field: "with_contents") }
-    let goesToTrash = request.toTrash || request.minimumAgeSeconds > 0
+    let goesToTrash = request.toTrash || request.prefersTrash || request.minimumAgeSeconds > 0
     let keeping: TrashPolicy =
       request.withContents ? .withContents : goesToTrash ? .filesAndEmptyDirectories : .nothing
-    var asked = try OperationContext(caller, request.hasOperation ? request.operation : nil)
+    var asked = try OperationContext(caller, request)
     asked.defaultSecondsInTrash = request.keptSeconds
     asked.minimumAgeForTrash = request.minimumAgeSeconds
+    asked.prefersTrash = request.prefersTrash && !request.toTrash
     asked.deletesVersions = request.withVersions
     let item = try await self.filesystem.remove(FileReference(request), expecting: kind, keeping: keeping, asked)
     return .with { if let item { $0.trash = item.message } }
@@ -227,7 +228,7 @@ extension FilesystemServiceHandler {
     _ request: Blocktree_V1_SetAttributesRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
     let (change, asked) = (
-      try AttributeChange(request), try OperationContext(caller, request.hasOperation ? request.operation : nil)
+      try AttributeChange(request), try OperationContext(caller, request)
     )
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.setAttributes(file, change, asked)
@@ -327,16 +328,13 @@ extension FilesystemServiceHandler {
   func writeInOneMessage(
     _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
-    guard request.hasHeader else { throw .invalid(field: "header") }
-    let limit = Filesystem.writeByteCountMax
-    guard request.data.count <= limit else { throw .tooLarge("data", limit: limit, found: request.data.count) }
-    guard request.zeros == 0 || request.header.writeMode == .copy else { throw .invalid(field: "zeros") }
+    let content = try WriteMessages(first: request, rest: nil).checksum
     let header = request.header
     let path = try WriteTarget(header)
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
     let replaced = try header.expectedFile
-    let asked = try OperationContext(caller, header)
+    let asked = try OperationContext(caller, header, content: content)
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
       let modified = try header.requestedModificationTime

@@ -74,7 +74,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let wasApplied = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       let principal = try OperationContext(caller: caller).writingPrincipal()
       guard let operation = try? OperationID(request.cancelled) else { throw .invalid(field: "cancelled") }
-      return try await self.filesystem.cancel(operation, of: principal)
+      return try await self.filesystem.results.cancel(operation, of: principal)
     }
     return .with { $0.wasApplied = wasApplied }
   }
@@ -84,7 +84,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   ) async throws -> Blocktree_V1_AddCredentialResponse {
     let admission = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       try await self.filesystem.addCredential(
-        Array(request.credential), OperationContext(caller, request.hasOperation ? request.operation : nil),
+        Array(request.credential), OperationContext(caller, request),
         refusesFormerPath: request.refusesFormerPath, mustBeNew: request.mustBeNew)
     }
     return .with {
@@ -130,7 +130,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       try await self.filesystem.grantPermission(
         TreePath(request: request.path), to: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
         Permission(rawValue: UInt8(permission)), withKey: request.withKey,
-        OperationContext(caller, request.hasOperation ? request.operation : nil))
+        OperationContext(caller, request))
     }
     return .with { $0.info = info.message }
   }
@@ -141,7 +141,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       try await self.filesystem.revoke(
         TreePath(request: request.path), from: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
-        OperationContext(caller, request.hasOperation ? request.operation : nil))
+        OperationContext(caller, request))
     }
     return .with {
       $0.info = info.message
@@ -154,7 +154,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   ) async throws -> Blocktree_V1_RekeyResponse {
     let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       try await self.filesystem.rekey(
-        TreePath(request: request.path), OperationContext(caller, request.hasOperation ? request.operation : nil))
+        TreePath(request: request.path), OperationContext(caller, request))
     }
     return .with {
       $0.info = info.message
@@ -168,7 +168,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let info = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       try await self.filesystem.cutOff(
         TreePath(request: request.path), request.isCutOff,
-        OperationContext(caller, request.hasOperation ? request.operation : nil))
+        OperationContext(caller, request))
     }
     return .with { $0.info = info.message }
   }
@@ -299,19 +299,19 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     _ request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, _ caller: CallerIdentity,
     isForLeader: Bool = true
   ) async throws -> Blocktree_V1_WriteResponse {
-    var messages = request.makeAsyncIterator()
-    guard let first = try await messages.next(), first.hasHeader else { throw FilesystemError.invalid(field: "header") }
+    var iterator = request.makeAsyncIterator()
+    var messages = try await WriteMessages(first: iterator.next(), rest: iterator)
+    let first = messages.first
     let header = first.header
     let path = try WriteTarget(header)
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
     let replaced = try header.expectedFile
-    let asked = try OperationContext(caller, header)
+    let asked = try OperationContext(caller, header, content: nil)
     var info: FileInfo
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
       let modified = try header.requestedModificationTime
-      let takesZeros = header.writeMode == .copy
       var upload = try await self.filesystem.beginUpload(
         path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
@@ -319,21 +319,21 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       do {
         // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
         if isForLeader, header.hasOperation { try await self.filesystem.requireLeading() }
-        try Self.checkMessage(first, isFirst: true, takesZeros: takesZeros)
         var piece = ReceivedDataAndZeros(data: Array(first.data), zeros: first.zeros)
-        var hasMore = try await Self.receivePiece(&piece, from: &messages, takesZeros: takesZeros)
+        var hasMore = try await Self.receivePiece(&piece, from: &messages)
         while true {
           // Seal and store one piece while the next one is being received.
           let present = upload
           let received = piece
           async let stored = present.appending(received.data, zeros: received.zeros)
           piece = ReceivedDataAndZeros()
-          if hasMore { hasMore = try await Self.receivePiece(&piece, from: &messages, takesZeros: takesZeros) }
+          if hasMore { hasMore = try await Self.receivePiece(&piece, from: &messages) }
           upload = try await stored
           if piece.isEmpty, !hasMore { break }
         }
         // An aborted stream must not create a truncated file.
         try Task.checkCancellation()
+        upload.request = try OperationContext(caller, header, content: messages.checksum)
         // After an election, the client sends a short file to the new leader. Commits from here would keep losing
         // against the writes that the leader performs in the same directory.
         let isSentAgain = isForLeader && header.hasOperation && !upload.hasSealedPiece
@@ -361,13 +361,14 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
           }
           return try await self.writeAtomically(
             data[...], to: path, at: header.writeMode == .append ? nil : header.offset, setting: attributes,
-            after: former, asked)
+            after: former, OperationContext(caller, header, content: messages.checksum))
         }
         break
       }
       info = try await self.writeInPlace(
         first, &messages, header: header, mode: mode, path: path, setting: attributes, caller)
-    case .enlarge: info = try await self.enlarge(path, first, asked)
+    case .enlarge:
+      info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
     case .unspecified, .UNRECOGNIZED: throw FilesystemError.invalid(field: "write_mode")
     }
     return .with { $0.info = info.message }
@@ -378,16 +379,14 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   /// - Parameter heard: called after each message.
   private static func collectWriteData(
     of byteCount: UInt32, _ first: Blocktree_V1_WriteRequest,
-    _ messages: inout RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>.AsyncIterator, heard: () -> Void
+    _ messages: inout WriteMessages, heard: () -> Void
   ) async throws -> [UInt8] {
     let limit = Filesystem.openFileWriteByteCountMax
     guard byteCount <= limit else { throw FilesystemError.tooLarge("data", limit: limit, found: Int(byteCount)) }
-    try Self.checkMessage(first, isFirst: true)
     var data: [UInt8] = []
     data.reserveCapacity(Int(byteCount))
     data += first.data
-    while data.count <= byteCount, let message = try await messages.next(isolation: #isolation) {
-      try Self.checkMessage(message, isFirst: false)
+    while data.count <= byteCount, let message = try await messages.next() {
       data += message.data
       heard()
     }
@@ -407,26 +406,15 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   /// Receives messages until the piece is complete; false when the stream has ended.
   private static func receivePiece(
     _ piece: inout ReceivedDataAndZeros,
-    from messages: inout RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>.AsyncIterator, takesZeros: Bool
+    from messages: inout WriteMessages
   ) async throws -> Bool {
     if piece.isEmpty { piece.data.reserveCapacity(Filesystem.Upload.bufferByteCount + SectorLimits.messageByteCount) }
     while piece.data.count < Filesystem.Upload.bufferByteCount, piece.zeros == 0 {
-      guard let message = try await messages.next(isolation: #isolation) else { return false }
-      try Self.checkMessage(message, isFirst: false, takesZeros: takesZeros)
+      guard let message = try await messages.next() else { return false }
       piece.data.append(contentsOf: message.data)
       piece.zeros = message.zeros
     }
     return true
-  }
-
-  private static func checkMessage(
-    _ message: Blocktree_V1_WriteRequest, isFirst: Bool, takesZeros: Bool = false
-  ) throws(FilesystemError) {
-    guard isFirst || !message.hasHeader else { throw .invalid(field: "header") }
-    guard takesZeros || message.zeros == 0 else { throw .invalid(field: "zeros") }
-    guard message.data.count <= Filesystem.writeByteCountMax else {
-      throw .tooLarge("data", limit: Filesystem.writeByteCountMax, found: message.data.count)
-    }
   }
 
   /// Writes in atomic steps. Combines small messages, so that each does not need its own commit. An append
@@ -435,22 +423,18 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   /// - Parameter attributes: attributes to set in the last step.
   private func writeInPlace(
     _ first: Blocktree_V1_WriteRequest,
-    _ messages: inout RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>.AsyncIterator,
+    _ messages: inout WriteMessages,
     header: Blocktree_V1_WriteHeader, mode: Mode, path: WriteTarget, setting attributes: AttributeChange?,
     _ caller: CallerIdentity
   ) async throws -> FileInfo {
     /// Nil for the end of the file: clients may send any offset with an append.
     var offset = header.writeMode == .append ? nil : header.offset
     var buffer = Array(first.data)
-    try Self.checkMessage(first, isFirst: true)
     var info: FileInfo?
     var attributes = attributes
     while true {
-      let message = try await messages.next(isolation: #isolation)
-      if let message {
-        try Self.checkMessage(message, isFirst: false)
-        buffer += message.data
-      }
+      let message = try await messages.next()
+      if let message { buffer += message.data }
       while buffer.count >= Filesystem.writeByteCountMax
         || message == nil && (!buffer.isEmpty || info == nil || attributes != nil)
       {

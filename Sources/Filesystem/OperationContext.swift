@@ -8,6 +8,8 @@ package import Trust
 package struct OperationContext: Sendable {
   package let caller: CallerIdentity
   package var operation: OperationID?
+  /// Identifies the request, if it has an operation id.
+  var fingerprint: RequestFingerprint?
   /// The holder of leases that has forgotten the names in this request; nil for none.
   package var leaseHolder: LeaseHolderID?
   /// Whether no earlier attempt of the operation can have been applied.
@@ -19,6 +21,8 @@ package struct OperationContext: Sendable {
   /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
   /// request comes from a program that does not know about the trash.
   package var minimumAgeForTrash: UInt32 = 0
+  /// Whether a removal deletes a file that the trash cannot take, instead of failing.
+  package var prefersTrash: Bool = false
   /// Whether a removal that deletes a file also deletes its former versions.
   package var deletesVersions: Bool = false
   /// An item in the trash that uploads with this context must not displace, because it is being restored.
@@ -29,15 +33,22 @@ package struct OperationContext: Sendable {
     self.operation = operation
   }
 
+  /// The context of a request that names this file by the address of an opening.
+  func about(_ file: OpenFile) -> OperationContext {
+    var context = self
+    context.fingerprint?.add(file.fileID)
+    return context
+  }
+
   /// The principal that writes. Throws for anonymous callers, who may not write.
   func writingPrincipal() throws(FilesystemError) -> TreePath {
     guard let path = self.caller.path else { throw .permissionDenied }
     return path
   }
 
-  var identifiedOperation: (id: OperationID, principal: TreePath)? {
+  var identifiedOperation: IdentifiedOperation? {
     if InjectedServiceFault.ignoreOperationIDs.isEnabled { return nil }
     guard let operation = self.operation, let path = self.caller.path else { return nil }
-    return (operation, path)
+    return IdentifiedOperation(id: operation, principal: path, request: self.fingerprint)
   }
 }

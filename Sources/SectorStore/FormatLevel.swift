@@ -13,6 +13,8 @@ package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   case first = 1
   /// Directories of format 2, which can have any number of names.
   case largeDirectories = 2
+  /// Results of operations have a digest of their request.
+  case requestDigests = 3
 
   /// The first level that allows limits on space.
   package static let quotas = FormatLevel.largeDirectories
@@ -21,7 +23,7 @@ package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   package static let leases = FormatLevel.largeDirectories
 
   /// The highest level that this release supports.
-  package static let newest = FormatLevel.largeDirectories
+  package static let newest = FormatLevel.requestDigests
 
   /// The highest level that another process supports, or ``newest`` if this release does not know that level.
   ///

@@ -11,8 +11,10 @@ struct StoreHeader: Equatable {
     case withTruncations = 2
     /// The cluster has ``FormatLevel/largeDirectories``. The index may also have a ``BlockTruncation``.
     case largeDirectories = 3
+    /// The cluster has ``FormatLevel/requestDigests``.
+    case requestDigests = 4
 
-    static let newest = Format.largeDirectories
+    static let newest = Format.requestDigests
 
     /// The format of a store. Releases that do not know the format refuse the store.
     init(level: FormatLevel, hasTruncations: Bool) {
@@ -20,6 +22,7 @@ struct StoreHeader: Equatable {
         switch level {
         case .first: hasTruncations ? .withTruncations : .plain
         case .largeDirectories: .largeDirectories
+        case .requestDigests: .requestDigests
         }
     }
 

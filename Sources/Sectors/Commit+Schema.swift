@@ -22,7 +22,8 @@ extension Commit {
       for completed in message.completed {
         self.operations.append(
           Operation(
-            id: try OperationID(schema: completed.operation, field: "completed"), result: Array(completed.result)))
+            id: try OperationID(schema: completed.operation, field: "completed"), result: Array(completed.result),
+            requestDigest: Array(completed.requestDigest)))
       }
       guard Set(self.operations.map(\.id)).count == self.operations.count else { throw .invalid(field: "completed") }
     } else if message.hasOperation {
@@ -79,7 +80,7 @@ extension Commit {
       ("locks", message.locks.count, LockLimits.requiredLocksPerCommitMax),
       ("completed", message.completed.count, SectorLimits.operationsPerCommitMax),
       (
-        "completed", message.completed.map(\.result.count).max() ?? 0,
+        "completed", message.completed.map { max($0.result.count, $0.requestDigest.count) }.max() ?? 0,
         SectorLimits.operationResultByteCountMax
       ),
     ]
@@ -120,6 +121,7 @@ extension Blocktree_V1_CommitRequest {
       .with {
         $0.operation = operation.id.message
         $0.result = Data(operation.result)
+        $0.requestDigest = Data(operation.requestDigest)
       }
     }
   }

@@ -47,12 +47,15 @@ package struct Commit: Sendable {
 
   package struct Operation: Hashable, Sendable {
     package let id: OperationID
-    /// The answer for retries; at most 1,024 bytes.
+    /// The answer for retries; at most 64 bytes.
     package let result: [UInt8]
+    /// Identifies the request; at most 64 bytes, empty if it is unknown.
+    package let requestDigest: [UInt8]
 
-    package init(id: OperationID, result: [UInt8]) {
+    package init(id: OperationID, result: [UInt8], requestDigest: [UInt8] = []) {
       self.id = id
       self.result = result
+      self.requestDigest = requestDigest
     }
   }
 
@@ -62,6 +65,22 @@ package struct Commit: Sendable {
     package var nodes: [TreeNodePosition: [UInt8]] = [:]
 
     package init() {}
+  }
+
+  /// Identifies the changes of this commit. It needs no key, because the sector service knows them. The records cover
+  /// their blocks.
+  var changesDigest: [UInt8] {
+    var digest = RunningDigest()
+    for record in self.records { digest.update(record.acceptanceDigest) }
+    for file in self.removals { withUnsafeBytes(of: file.inode.rawValue.bigEndian) { digest.update($0) } }
+    return digest.digest.bytes
+  }
+
+  /// Throws `operationReused` if a stored result belongs to other changes. A filesystem service checks the operations
+  /// of its callers itself, because only it has the key of their digests.
+  func requireRetry(of stored: [UInt8]) throws(SectorError) {
+    let digest = StoredResult(bytes: stored).requestDigest
+    guard self.isForOtherCallers || digest.isEmpty || digest == self.changesDigest else { throw .operationReused }
   }
 
   /// Whether this commit builds on a refused one: it has a record with a later version than the one in
@@ -88,7 +107,7 @@ package struct Commit: Sendable {
 
 package enum CommitSuccess: Sendable {
   case applied(CommitReceipt)
-  /// The operation had been applied before. Contains the result returned then.
+  /// The operation had been applied before. Contains the bytes of its ``StoredResult``.
   case repeated([UInt8])
 }
 

@@ -41,7 +41,7 @@ extension SectorCluster {
   /// A batch of commits on its way into the log.
   private struct ProposedBatch: Sendable {
     var proposals: Result<[ProposedCommit], SectorError>
-    let count: Int
+    let commits: [Commit]
     var departed: [TreePath] = []
     var announcement: LeaseTable.Announcement?
     let span: RecordedSpan?
@@ -55,7 +55,7 @@ extension SectorCluster {
   private func validateAndPropose(
     _ commits: [Commit], by committer: VerifiedCredential, _ refused: inout [FileID: Version]
   ) async -> ProposedBatch {
-    var begun = ProposedBatch(proposals: .success([]), count: commits.count, span: RecordedSpan.begin("commit"))
+    var begun = ProposedBatch(proposals: .success([]), commits: commits, span: RecordedSpan.begin("commit"))
     let term: UInt64
     do throws(SectorError) {
       term = try await self.requireLeadingTerm()
@@ -112,7 +112,7 @@ extension SectorCluster {
     let proposals: [ProposedCommit]
     switch begun.proposals {
     case .success(let all): proposals = all
-    case .failure(let error): return Array(repeating: .failure(error), count: begun.count)
+    case .failure(let error): return Array(repeating: .failure(error), count: begun.commits.count)
     }
     let finished = await self.finish(proposals)
     if let announcement = begun.announcement { self.leases.end(announcement) }
@@ -120,7 +120,10 @@ extension SectorCluster {
     let outcomes = await self.confirmRefusals(finished)
     self.updateReadConfirmation(outcomes)
     self.endDeparture(of: begun.departed)
-    return outcomes
+    return zip(begun.commits, outcomes).map { commit, outcome in
+      guard case .success(.repeated(let stored)) = outcome else { return outcome }
+      return Result { () throws(SectorError) in try commit.requireRetry(of: stored) }.flatMap { outcome }
+    }
   }
 
   /// Traces the time until the commits are in the log of a majority and applied here, and until they are on this

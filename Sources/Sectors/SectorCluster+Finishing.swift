@@ -16,16 +16,20 @@ extension SectorCluster {
       switch item {
       case .failed(let error): outcomes.append(.failure(await self.waitForConflictingChange(error)))
       case .conflicting(let commit, let error):
-        let answer = await self.storedAnswer(to: commit)
+        let answer = await self.storedAnswer(to: commit.operations.map(\.id))
         if let answer {
           outcomes.append(answer)
         } else {
           outcomes.append(.failure(await self.waitForConflictingChange(error)))
         }
       case .repeated(let answer): outcomes.append(.success(.repeated(answer)))
-      case .same(let number, let answer):
+      case .same(let number, let operation):
         // The commit with the same operation is earlier in the batch, so its outcome is known.
-        outcomes.append(outcomes[number].map { _ in .repeated(answer) })
+        if case .success = outcomes[number] {
+          outcomes.append(await self.storedAnswer(to: [operation]) ?? .failure(.operationTooOld))
+        } else {
+          outcomes.append(outcomes[number])
+        }
       case .inFlight(let pending, let operation): outcomes.append(await self.waitForSameOperation(pending, operation))
       case .waiting(let waiting): outcomes.append(await self.finish(waiting))
       }
@@ -54,7 +58,11 @@ extension SectorCluster {
             acceptancesDigest: acceptances.digest)))
     case .failure(let error):
       // Another commit with the same operation may have been applied first. Then its result is the answer.
-      if Self.mayBeRepeatedOperation(error), let answer = await self.storedAnswer(to: waiting.commit) { return answer }
+      if Self.mayBeRepeatedOperation(error),
+        let answer = await self.storedAnswer(to: waiting.commit.operations.map(\.id))
+      {
+        return answer
+      }
       if case .conditionFailed(let inode, _) = error, !waiting.commit.concerns(InodeNumber(inode)) {
         // The validation relied on a change of another inode, and that change has failed. So this is a conflict.
         return .failure(await self.waitForConflictingChange(Self.conflicting(waiting.commit)))
@@ -106,11 +114,11 @@ extension SectorCluster {
   }
 
   /// The stored result of a commit's operations; nil if they were not applied.
-  private func storedAnswer(to commit: Commit) async -> Result<CommitSuccess, SectorError>? {
-    for operation in commit.operations {
-      guard let session = SessionID(operation.id.session) else { continue }
+  private func storedAnswer(to operations: [OperationID]) async -> Result<CommitSuccess, SectorError>? {
+    for operation in operations {
+      guard let session = SessionID(operation.session) else { continue }
       do throws(SectorError) {
-        if let result = try await self.operationResult(of: operation.id, in: session, ownedBy: nil) {
+        if let result = try await self.operationResult(of: operation, in: session, ownedBy: nil) {
           return .success(.repeated(result))
         }
       } catch {

@@ -31,7 +31,7 @@ extension SectorCluster {
   enum ProposedCommit {
     case waiting(CommitAwaitingResult)
     case repeated([UInt8])
-    case same(as: Int, [UInt8])
+    case same(as: Int, OperationID)
     case inFlight(PendingChange, OperationID)
     case failed(SectorError)
     /// The commit conflicts with another change, or relied on a change that has failed. If its operation was already
@@ -66,7 +66,7 @@ extension SectorCluster {
           proposals.append(.failed(error))
         }
       case .success(.repeated(let answer)): proposals.append(.repeated(answer))
-      case .success(.same(let number, let answer)): proposals.append(.same(as: number, answer))
+      case .success(.same(let number, let id)): proposals.append(.same(as: number, id))
       case .success(.inFlight(let pending, let operation)): proposals.append(.inFlight(pending, operation))
       case .success(.accepted(var accepted)):
         accepted.acceptanceDigests = digests[next..<next + accepted.commit.records.count]
@@ -252,7 +252,8 @@ extension SectorCluster {
     change.facts += self.formerCredentialFacts(of: accepted)
     for operation in commit.operations {
       guard let session = SessionID(operation.id.session) else { throw .sessionUnknown }
-      change.operations.append(.init(session: session, sequence: operation.id.sequence, result: operation.result))
+      let result = self.storedResult(of: operation, in: commit)
+      change.operations.append(.init(session: session, sequence: operation.id.sequence, result: result))
     }
     let known = [
       (committer.chainDigest, committer.credential.chain), (self.memberChainDigest, self.member.credential.chain),

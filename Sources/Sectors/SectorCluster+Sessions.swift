@@ -96,7 +96,14 @@ extension SectorCluster {
     guard let owner, SessionOwner.isOwnOrSiblingSession(owner, by: process) else { throw .sessionUnknown }
   }
 
-  /// The result of an applied operation; nil if the operation is new.
+  /// The bytes that a session stores for an operation of a commit.
+  func storedResult(of operation: Commit.Operation, in commit: Commit) -> [UInt8] {
+    guard self.formatLevel >= .requestDigests else { return operation.result }
+    let digest = commit.isForOtherCallers ? operation.requestDigest : commit.changesDigest
+    return StoredResult(operation.result, requestDigest: digest).bytes
+  }
+
+  /// The bytes of the ``StoredResult`` of an applied operation; nil if the operation is new.
   package func result(of operation: OperationID, by principal: TreePath) async throws(SectorError) -> [UInt8]? {
     try await self.result(of: operation, by: SessionOwner(principal))
   }

@@ -43,7 +43,7 @@ extension SectorCluster {
     /// The operation was applied before. Contains its result.
     case repeated([UInt8])
     /// An earlier commit of the batch, with this number, has the same operation.
-    case same(as: Int, [UInt8])
+    case same(as: Int, OperationID)
     /// A commit in flight has the same operation.
     case inFlight(PendingChange, OperationID)
   }
@@ -171,7 +171,7 @@ extension SectorCluster {
       if role == .filesystem, committer.directory != self.home.directory {
         try self.requireSession(session, actedForBy: committer.path)
       }
-      if let number = view.operations[operation.id] { return .same(as: number, operation.result) }
+      if let number = view.operations[operation.id] { return .same(as: number, operation.id) }
       // Look at commits in flight before the store: a result enters the store before its commit stops being in flight.
       let pending = self.state.withLock { $0.operations[operation.id] }
       // A filesystem service completes operations for its callers, in sessions that it has checked.

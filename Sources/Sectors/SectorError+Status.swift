@@ -86,6 +86,8 @@ extension SectorError: StatusConvertible {
         reason: "NOT_LEADER")
     case .leadershipLost:
       .init(.unavailable, "This process has just stopped leading its cluster.", reason: "NOT_SERVING")
+    case .operationReused:
+      .init(.failedPrecondition, "Another request has used this operation id.", reason: "OPERATION_REUSED")
     case .operationTooOld:
       .init(
         .failedPrecondition,

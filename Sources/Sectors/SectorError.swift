@@ -47,6 +47,8 @@ package enum SectorError: Error, Hashable, Sendable {
   case leadershipLost
   /// The operation is too old to tell whether it was applied.
   case operationTooOld
+  /// Another request was applied with the same operation id.
+  case operationReused
   /// The session does not exist, or belongs to another principal.
   case sessionUnknown
   /// The fencing token is lower than one used before, or a lock that the call depends on was lost.

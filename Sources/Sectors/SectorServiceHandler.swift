@@ -82,10 +82,11 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       else { throw SectorError.permissionDenied }
       owner = acted
     }
-    let result = try await self.cluster.result(of: operation, by: owner)
+    let result = try await self.cluster.result(of: operation, by: owner).map(StoredResult.init(bytes:))
     return .with {
       $0.wasApplied = result != nil
-      $0.result = Data(result ?? [])
+      $0.result = Data(result?.result ?? [])
+      $0.requestDigest = Data(result?.requestDigest ?? [])
     }
   }
 

@@ -171,14 +171,14 @@ struct UpgradeTests {
       }
       try await Self.exchange(2, of: cluster, by: .present)
       try await cluster.settle()
-      #expect(try await cluster.withClient { try await $0.cluster.raiseFormatLevel() } == 2)
+      #expect(try await cluster.withClient { try await $0.cluster.raiseFormatLevel() } == 3)
       // The answer needs only a majority. A leader has applied the whole log, so its store has the new level.
       try await cluster.transferLeadership(to: 2)
       try await cluster.settle()
       try await cluster.stop(2)
       cluster.use(former)
       await #expect(throws: (any Error).self) { try await cluster.start(2) }
-      #expect(cluster.logText(2).contains("has format 3"))
+      #expect(cluster.logText(2).contains("has format 4"))
       cluster.use(.present)
       try await cluster.start(2)
       try await cluster.settle()

@@ -615,10 +615,12 @@ struct OperationTests {
       }
       let made = try await one.makeDirectory("/made", as: operation(1))
       try await one.put("/kept", [1])
-      await #expect(throws: FilesystemError.sector(.sessionUnknown)) { try await one.cancel(id(5), of: path("/ann")) }
+      await #expect(throws: FilesystemError.sector(.sessionUnknown)) {
+        try await one.results.cancel(id(5), of: path("/ann"))
+      }
       for _ in 0..<2 {
-        #expect(try await other.cancel(id(1), of: owner))
-        for number in UInt64(2)...4 { #expect(try await !one.cancel(id(number), of: owner)) }
+        #expect(try await other.results.cancel(id(1), of: owner))
+        for number in UInt64(2)...4 { #expect(try await !one.results.cancel(id(number), of: owner)) }
       }
       let refusal = FilesystemError.sector(.operationTooOld)
       await #expect(throws: refusal) { try await other.makeDirectory("/late", as: operation(2)) }

@@ -160,6 +160,29 @@ struct CommitTests {
     }
   }
 
+  @Test("From format level 3, another commit with a used id is refused, in the same batch and later")
+  func reusedOperation() async throws {
+    let test = try await InProcessCluster()
+    let (ann, group) = (test.domain.ann, try test.group)
+    _ = try await group.raiseFormatLevel(to: .requestDigests) { _, _ in .newest }
+    let id = OperationID(session: try await group.openSession(owner: ann.path), sequence: 1)
+    var commits: [Commit] = []
+    for number in 0...1 {
+      var inode = try await test.makeFile()
+      commits.append(try inode.commit(writing: sector(1), by: ann))
+      commits[number].operations = [.init(id: id, result: [])]
+    }
+    for _ in 1...2 {
+      await confirmation { answered in
+        await group.performCommits(commits + [commits[0]], by: ann.credential) { _, outcomes in
+          #expect(outcomes.map { (try? $0.get()) != nil } == [true, false, true])
+          #expect(throws: SectorError.operationReused) { try outcomes[1].get() }
+          answered()
+        }
+      }
+    }
+  }
+
   @Test("Commits to one inode can follow each other without waiting, within a batch and across batches")
   func pipelined() async throws {
     let test = try await InProcessCluster()

@@ -14,6 +14,11 @@ public struct FileWriter: Sendable {
 
   private let stream: RPCWriter<Blocktree_V1_WriteRequest>
   private let streamFailureFlag: Flag
+  private let sent: SentSize = SentSize()
+
+  private final class SentSize: Sendable {
+    let byteCount: Atomic<UInt64> = Atomic(0)
+  }
 
   /// - Parameter hasBroken: set when the stream can send no more.
   init(_ stream: RPCWriter<Blocktree_V1_WriteRequest>, hasBroken: Flag) {
@@ -40,12 +45,18 @@ public struct FileWriter: Sendable {
   ///
   /// - Parameter zeros: number of zero bytes that follow the data; only for copies of files.
   func send(_ data: Data, zeros: UInt64 = 0) async throws {
+    self.sent.byteCount.wrappingAdd(UInt64(data.count) &+ zeros, ordering: .relaxed)
+    try await self.send(message: .with { ($0.data, $0.zeros) = (data, zeros) })
+  }
+
+  /// Tells the process that the data is complete. Without this message, the process keeps the old file.
+  fileprivate func end() async throws {
+    try await self.send(message: .with { $0.totalByteCount = self.sent.byteCount.load(ordering: .relaxed) })
+  }
+
+  private func send(message: Blocktree_V1_WriteRequest) async throws {
     do {
-      try await self.stream.write(
-        .with {
-          $0.data = data
-          $0.zeros = zeros
-        })
+      try await self.stream.write(message)
     } catch {
       self.streamFailureFlag.set()
       // The process may have answered with the reason. Then the whole write throws that answer instead of this error.
@@ -314,16 +325,19 @@ private final class WriteAttempts: Sendable {
 
   func run(_ stream: RPCWriter<Blocktree_V1_WriteRequest>) async throws {
     var header = self.header
+    header.endsExplicitly = true
     header.isFirstAttempt = header.hasOperation && self.state.withLock { !$0.hasSentAll }
     try await stream.write(.with { $0.header = header })
     self.state.withLock { $0.count += 1 }
     let hasBroken = Flag()
     do {
-      try await self.body(FileWriter(stream, hasBroken: hasBroken))
+      let writer = FileWriter(stream, hasBroken: hasBroken)
+      try await self.body(writer)
       // When the task is cancelled, an `AsyncStream` ends without an error. Then `body` returns early, and the process
       // must not take the data sent so far for the whole file.
       try Task.checkCancellation()
       self.state.withLock { $0.hasSentAll = true }
+      try await writer.end()
     } catch {
       if !hasBroken.isSet, !(error is CancellationError) { self.state.withLock { $0.bodyError = error } }
       throw error

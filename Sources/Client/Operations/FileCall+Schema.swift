@@ -125,6 +125,7 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
     let response = try await connection.filesystem.write(options: options) { stream in
       var request = self
       request.header.announcedByteCount = UInt64(self.data.count)
+      (request.header.endsExplicitly, request.totalByteCount) = (true, UInt64(self.data.count) &+ self.zeros)
       try await stream.write(request)
     }
     return .info(response.info)

@@ -26,6 +26,8 @@ package struct ExtendedAttributes: Hashable, Sendable {
   var trash: TrashRule?
   /// A file's former versions. They get only the room that the attributes leave.
   var versions: VersionList?
+  /// A directory's request keys of earlier epochs, the newest first. They also get only the remaining room.
+  var requestKeys: [RequestKey] = []
 
   package init() {}
 
@@ -77,6 +79,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
     let bytes = try cipher.open(sealed, as: .extendedAttributes)
     guard let message = try? Blocktree_V1_ExtendedAttributes(serializedBytes: bytes) else { throw .malformed }
     if message.hasVersions { self.versions = VersionList(bytes: Array(message.versions)) }
+    self.requestKeys = message.requestKeys.compactMap { RequestKey(bytes: Array($0)) }
     for attribute in message.attributes {
       if attribute.name == Self.unixName {
         guard let message = try? Blocktree_V1_UnixAttributes(serializedBytes: attribute.value) else { throw .malformed }
@@ -94,7 +97,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
   ///
   /// - Throws: `limitReached` when they are too large together.
   func sealed(with cipher: SectorCipher) throws(FilesystemError) -> [UInt8] {
-    if self.valuesByFullName.isEmpty, self.unix == nil, self.trash == nil, self.versions == nil { return [] }
+    if self == Self() { return [] }
     var message = Blocktree_V1_ExtendedAttributes()
     // Keep the attributes sorted: these names come before "user.".
     if let trash = self.trash {
@@ -107,6 +110,10 @@ package struct ExtendedAttributes: Hashable, Sendable {
     guard room >= 0 else { throw .limitReached("extended attributes") }
     if let versions, room >= Self.fieldOverheadByteCount {
       message.versions = Data(versions.bytes(countMax: room - Self.fieldOverheadByteCount))
+      bytes = try Self.serialize(message)
+    } else if !self.requestKeys.isEmpty {
+      let count = min(RequestKey.earlierCountMax, room / (RequestKey.byteCount + Self.fieldOverheadByteCount))
+      message.requestKeys = self.requestKeys.prefix(count).map { Data($0.bytes) }
       bytes = try Self.serialize(message)
     }
     do { return try cipher.seal(bytes, as: .extendedAttributes) } catch { throw .sector(.internalFault("seal")) }

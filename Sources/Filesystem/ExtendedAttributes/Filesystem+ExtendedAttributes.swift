@@ -69,17 +69,13 @@ extension Filesystem {
     _ change: ExtendedAttributes.Change, of name: String, in record: InodeRecord, _ inode: InodeState,
     _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo? {
-    if let identified = request.identifiedOperation,
-      try await self.operationResult(of: identified.id, by: identified.principal, in: record.fileID.generation) != nil
-    {
+    if try await self.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
       return self.info(of: record, key: inode.key)
     }
     var values = try Self.decryptExtendedAttributes(of: inode, record)
     try values.apply(change, to: name)
     var edit = Edit(self, caller: request.caller)
-    if let identified = request.identifiedOperation {
-      edit.complete(identified.id, of: identified.principal, about: record.fileID)
-    }
+    try await edit.complete(request.identifiedOperation, about: record.fileID)
     var draft = Edit.RecordDraft(record)
     var attributes = record.attributes.part
     attributes.version = draft.version

@@ -45,7 +45,7 @@ extension FilesystemServiceHandler {
     case .remove: change = .remove
     case .unspecified, .UNRECOGNIZED: throw .invalid(field: "change")
     }
-    let asked = try OperationContext(caller, request.hasOperation ? request.operation : nil)
+    let asked = try OperationContext(caller, request)
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.changeExtendedAttribute(request.attribute.name, of: file, change, asked)
     }

@@ -49,6 +49,14 @@ extension Edit {
           throw .dataLoss(file, .record)
         }
       }
+      if try await RequestDigests(filesystem: self.filesystem).keepsEarlierKeys(attributes) {
+        let cipher = SectorCipher(key: next, contentID: content.stableContentID)
+        guard var values = try? ExtendedAttributes(opening: attributes.extendedAttributes, with: cipher) else {
+          throw .dataLoss(file, .record)
+        }
+        values.requestKeys.insert(RequestKey(key), at: 0)
+        attributes.extendedAttributes = try values.sealed(with: cipher)
+      }
       attributes.version = draft.version
       attributes.actingFor = nil
       draft.attributes = attributes

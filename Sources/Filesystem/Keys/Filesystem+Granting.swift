@@ -40,9 +40,7 @@ extension Filesystem {
       }
       var edit = Edit(self, caller: request.caller)
       guard try await edit.originalRecord(state.fileID) != nil else { return nil }
-      if let identified = request.identifiedOperation {
-        edit.complete(identified.id, of: identified.principal, about: state.fileID)
-      }
+      try await edit.complete(request.identifiedOperation, about: state.fileID)
       try await edit.replaceAccessEntry(of: state.fileID, for: subject, permission)
       if let readcap { try await edit.add(readcap, to: state.fileID) }
       return try await self.commit(&edit)?[state.fileID].map { FileInfo($0) }
@@ -104,9 +102,7 @@ extension Filesystem {
       guard record.attributes.part.rules.entries.contains(where: { $0.subject == subject }) else {
         return (FileInfo(record), nil)
       }
-      if let identified = request.identifiedOperation {
-        edit.complete(identified.id, of: identified.principal, about: state.fileID)
-      }
+      try await edit.complete(request.identifiedOperation, about: state.fileID)
       try await edit.replaceAccessEntry(of: state.fileID, for: subject, [])
       return try await self.commit(&edit)?[state.fileID].map { (FileInfo($0), nil) }
     }
@@ -237,8 +233,7 @@ extension Filesystem {
   private func resultOfEarlierAttempt(_ request: OperationContext, _ file: FileID) async throws(FilesystemError)
     -> FileInfo?
   {
-    guard let identified = request.identifiedOperation,
-      try await self.operationResult(of: identified.id, by: identified.principal, in: file.generation) != nil
+    guard try await self.results.find(request.identifiedOperation, in: file.generation) != nil
     else { return nil }
     return try await self.newestRecord(file).map { FileInfo($0) }
   }

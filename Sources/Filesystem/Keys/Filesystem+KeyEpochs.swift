@@ -60,7 +60,7 @@ extension Filesystem {
   ///   - operation: the operation that this change completes.
   func beginKeyEpoch(
     of state: InodeState, in directory: InodeState?, _ name: PathComponent?,
-    _ operation: (id: OperationID, principal: TreePath)? = nil, entry entryKey: EntryKeyChange = .replaceExisting,
+    _ operation: IdentifiedOperation? = nil, entry entryKey: EntryKeyChange = .replaceExisting,
     keeping isKept: @escaping @Sendable (Readcap) -> Bool,
     changing: @escaping @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void = {
       _, _ throws(FilesystemError) in
@@ -127,13 +127,13 @@ extension Filesystem {
 
   /// Replaces the key of an inode whose key is only in readcaps, not in a directory entry.
   private func rotateKeyInReadcaps(
-    of file: FileID, from key: FileKey, _ operation: (id: OperationID, principal: TreePath)?,
+    of file: FileID, from key: FileKey, _ operation: IdentifiedOperation?,
     keeping isKept: @Sendable (Readcap) -> Bool,
     changing: @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
     try await self.retryingConflicts { () throws(FilesystemError) -> Void? in
       var edit = Edit(self, caller: operation.map { .principal($0.principal) } ?? .principal(self.identity.path))
-      if let operation { edit.complete(operation.id, of: operation.principal, about: file) }
+      try await edit.complete(operation, about: file)
       guard let record = try await edit.originalRecord(file) else { throw .notFound }
       guard record.content.part.keyEpoch == key.epoch else { throw .keyOutdated(file) }
       try await changing(&edit, record)
@@ -141,15 +141,8 @@ extension Filesystem {
       try await edit.beginEpoch(of: file, from: key, to: next, keeping: isKept)
       try await edit.requireRemainingReadcap(of: file)
       if try await self.commit(&edit) != nil { return self.keysFromReadcaps.note(next, of: file) }
-      return try await self.isOperationApplied(operation, in: file.generation) ? () : nil
+      return try await self.results.find(operation, in: file.generation) != nil ? () : nil
     }
-  }
-
-  private func isOperationApplied(
-    _ operation: (id: OperationID, principal: TreePath)?, in generation: Generation
-  ) async throws(FilesystemError) -> Bool {
-    guard let operation else { return false }
-    return try await self.operationResult(of: operation.id, by: operation.principal, in: generation) != nil
   }
 
   /// Changes attributes and removes readcaps, before the key is replaced. The key is marked as compromised at the time
@@ -158,13 +151,13 @@ extension Filesystem {
   /// - Returns: the epoch of the inode's key at that time.
   private func changeBeforeKeyRotation(
     _ file: FileID, named name: PathComponent, in directory: InodeState,
-    _ operation: (id: OperationID, principal: TreePath)?, keeping isKept: @Sendable (Readcap) -> Bool,
+    _ operation: IdentifiedOperation?, keeping isKept: @Sendable (Readcap) -> Bool,
     changing: @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> UInt32 {
     try await self.retryingConflicts { () throws(FilesystemError) -> UInt32? in
       let markedEpoch = try await self.markCompromised(name, of: file, in: directory)
       var edit = Edit(self, caller: operation.map { .principal($0.principal) } ?? .principal(self.identity.path))
-      if let operation { edit.complete(operation.id, of: operation.principal, about: file) }
+      try await edit.complete(operation, about: file)
       guard let record = try await edit.originalRecord(file) else { throw .notFound }
       if let markedEpoch, markedEpoch != record.content.part.keyEpoch {
         // Another process has sealed a new key to all principals, and that process removes the mark. Complete its key
@@ -175,7 +168,7 @@ extension Filesystem {
       try await changing(&edit, record)
       try await edit.filterReadcaps(of: file, keeping: isKept)
       if let committed = try await self.commit(&edit)?[file] { return committed.content.part.keyEpoch }
-      return try await self.isOperationApplied(operation, in: file.generation) ? record.content.part.keyEpoch : nil
+      return try await self.results.find(operation, in: file.generation) != nil ? record.content.part.keyEpoch : nil
     }
   }
 

@@ -29,6 +29,8 @@ final class KeysFromReadcaps: Sendable {
   /// - Parameter initialKey: the key that the process started with.
   func homeKey(else initialKey: FileKey) -> FileKey { self.keys.withLock { $0[self.home] ?? initialKey } }
 
+  var hasOnlyHome: Bool { self.keys.withLock { $0.count == 1 } }
+
   subscript(file: FileID) -> FileKey? { self.keys.withLock { $0[file] } }
 
   func note(_ key: FileKey, of file: FileID) {

@@ -24,7 +24,7 @@ extension FilesystemServiceHandler {
     guard request.creates || !request.exclusive else { throw .invalid(field: "exclusive") }
     var creation: OpenFiles.Creation?
     if request.creates {
-      let context = try OperationContext(caller, request.hasOperation ? request.operation : nil)
+      let context = try OperationContext(caller, request)
       creation = OpenFiles.Creation(
         mode: try Mode(
           request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o644),
@@ -32,6 +32,7 @@ extension FilesystemServiceHandler {
         isExclusive: request.exclusive,
         operation: context.operation)
       creation?.leaseHolder = context.leaseHolder
+      creation?.fingerprint = context.fingerprint
     }
     let opened = try await self.openFiles.open(
       path, writes: request.writes, creation: creation, owner: owner, after: Array(request.proof), for: caller,

@@ -128,7 +128,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.setAttributes(of: file, change, request)
+      try await self.filesystem.setAttributes(of: file, change, request.about(file))
     }
   }
 
@@ -143,16 +143,16 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.changeExtendedAttribute(name, of: file, change, request)
+      try await self.filesystem.changeExtendedAttribute(name, of: file, change, request.about(file))
     }
   }
 
   private func changeContent(
     _ address: String, _ change: Filesystem.ContentChange, after former: OperationID? = nil, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
-    let actor = try self.findOpenFile(address, for: request.caller).actor
-    let write = OpenFileWrite(change: change, request: request, precedingOperation: former)
-    return try await Self.ask(actor, write, as: OpenFileActorMessage.write)
+    let entry = try self.findOpenFile(address, for: request.caller)
+    let write = OpenFileWrite(change: change, request: request.about(entry.file), precedingOperation: former)
+    return try await Self.ask(entry.actor, write, as: OpenFileActorMessage.write)
   }
 
   /// The result of a lock request.

@@ -118,6 +118,7 @@ package final class OpenFiles: Sendable {
     package let unix: UnixAttributes?
     /// See ``OperationContext/leaseHolder``.
     var leaseHolder: LeaseHolderID?
+    var fingerprint: RequestFingerprint?
 
     package init(
       mode: Mode, unix: UnixAttributes? = nil, isExclusive: Bool = false, operation: OperationID? = nil
@@ -201,7 +202,7 @@ package final class OpenFiles: Sendable {
   ) async throws(FilesystemError) -> ClusterRegisteredFile {
     guard let creation else { return try await self.findExistingFile(path, writes: writes, for: caller) }
     var context = OperationContext(caller: caller, operation: creation.operation)
-    context.leaseHolder = creation.leaseHolder
+    (context.leaseHolder, context.fingerprint) = (creation.leaseHolder, creation.fingerprint)
     let request = context
     return try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }
@@ -252,8 +253,9 @@ package final class OpenFiles: Sendable {
   private func findCreatedEarlier(
     _ path: some FileReferenceConvertible, _ creation: Creation, by request: OperationContext
   ) async throws(FilesystemError) -> ClusterRegisteredFile? {
-    guard let identified = request.identifiedOperation,
-      let made = try await self.filesystem.operationResult(ofStepAt: path, identified.id, by: identified.principal)
+    guard
+      let made = try await self.filesystem.results.find(
+        request.identifiedOperation, at: path.fileReference, follow: !creation.isExclusive)
     else { return nil }
     return try await self.register(createdEarlier: made, at: path, creation, by: request)
   }

@@ -116,9 +116,7 @@ extension Filesystem {
   private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
     -> Bool
   {
-    guard let identified = request.identifiedOperation else { return false }
-    return try await self.operationResult(
-      of: identified.id, by: identified.principal, in: directory.fileID.generation) != nil
+    try await self.results.find(request.identifiedOperation, in: directory.fileID.generation) != nil
   }
 
   /// Requires that a caller may add and remove names in a directory; false when the directory was removed.

@@ -330,9 +330,9 @@ extension Filesystem {
 
     /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
     private func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
-      guard let identified = self.request.identifiedOperation,
-        let file = try await self.filesystem.operationResult(
-          of: identified.id, by: identified.principal, in: self.parent.fileID.generation) ?? nil
+      guard
+        let file = try await self.filesystem.results.find(
+          self.request.identifiedOperation, in: self.parent.fileID.generation) ?? nil
       else { return nil }
       let rules = AccessRules(owner: try self.request.writingPrincipal(), group: .root, mode: self.mode)
       return FileInfo(nameless: file, content: content, rules: rules)

@@ -116,7 +116,8 @@ extension RemoteVolume {
     }
     return try await self.cluster.call(.read) { call in
       let response = try await call.sectors.findOperation(request, options: call.options)
-      return response.wasApplied ? Array(response.result) : nil
+      guard response.wasApplied else { return nil }
+      return StoredResult(Array(response.result), requestDigest: Array(response.requestDigest)).bytes
     }
   }
 

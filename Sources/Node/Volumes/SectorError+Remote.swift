@@ -47,6 +47,7 @@ extension SectorError {
     case "NO_SPACE": return details["free_bytes"].flatMap { UInt64($0) }.map { .diskFull(freeBytes: $0) } ?? .noSpace
     case "BUSY", "TOO_MUCH_AT_ONCE", "TOO_MANY_CONNECTIONS": return .busy
     case "OPERATION_TOO_OLD": return .operationTooOld
+    case "OPERATION_REUSED": return .operationReused
     case "SESSION_UNKNOWN": return .sessionUnknown
     case "FENCED": return details["current"].flatMap { UInt64($0) }.map { .fenced(current: $0) }
     case "LOCKED": return path("owner").map { .locked(by: $0) }

@@ -121,6 +121,7 @@ package enum ErrorText {
       "the cluster needs this process now, as other processes do not run; see 'btrpc cluster status'"
     case .lastProcess:
       "this is the only process that stores the domain; add another process first"
+    case .operationReused: "another request, or other data, was stored with this operation id; run it again"
     case .operationTooOld, .sessionUnknown: "the result is unknown; check, and run it again if necessary"
     case .credentialRefused:
       "the process refuses your credential: it was replaced or removed, or has expired; ask for a new one"
