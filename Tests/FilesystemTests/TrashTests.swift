@@ -44,6 +44,22 @@ struct TrashTests {
     }
   }
 
+  @Test("A removal that only prefers the trash succeeds with long names, and loses no items")
+  func preferred() async throws {
+    try await RequestSender.with { _, sender, _ in
+      let (filesystem, long) = (sender.filesystem, "/" + String(repeating: "ä", count: 127))
+      try await filesystem.keep("/", for: Self.month)
+      try await filesystem.makeDirectory(long)
+      for file in [long + long, long + "/short"] { try await filesystem.put(file, [1]) }
+      for name in [long + long, long + "/short", long] {
+        try await sender.send("remove { path: '\(name)' kind: REMOVE_KIND_ANY prefers_trash: true }")
+      }
+      let directory = try #require(try await filesystem.trashed("/").first?.name)
+      try await filesystem.move("/\(directory)", to: "/back")
+      #expect(try await filesystem.trashed("/back").count == 1)
+    }
+  }
+
   @Test("After a crash during a restore, a file is either in the trash or in its place", arguments: [0, 1])
   func interruptedRestore(commitCount: Int) async throws {
     try await InProcessDomain.with { domain in

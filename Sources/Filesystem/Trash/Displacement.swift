@@ -216,8 +216,14 @@ final class Displacement: Sendable {
       if plan != nil, self.retention.policy == .withContents {
         if try await self.filesystem.containsCredential(entry) { throw .notEmptyForTrash("CREDENTIALS") }
       } else if let seconds = try await edit.requireEmptyButForTrash(entry), plan == nil {
-        // The items in the directory's own trash must not be lost.
-        plan = Plan(name: self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: []))
+        // The items in the directory's own trash must not be lost, even if its name must be shortened for that.
+        var name = self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: [])
+        while name.encodedName == nil,
+          let shorter = try? PathComponent(String("\(name.original)".unicodeScalars.dropLast()))
+        {
+          name = name.renamed(to: shorter)
+        }
+        plan = Plan(name: name)
       }
     }
     if let plan {
@@ -257,11 +263,13 @@ final class Displacement: Sendable {
     guard name.encodedName != nil else {
       // Programs that replace a file, or work in a mounted folder, cannot ask for a permanent removal.
       let mayDelete = retention.cause == .removal ? retention.isForMount : retention.cause != .restoration
-      if mayDelete { return nil }
+      if mayDelete || retention.prefersTrash { return nil }
       throw .limitReached("name in the trash")
     }
     // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
-    if [.removal, .restoration].contains(self.retention.cause) { try await self.filesystem.trashKeeper.register() }
+    if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
+      try await self.filesystem.trashKeeper.register()
+    }
     self.state.withLock { $0.hasKeptFile = true }
     if self.retention.mayDeleteInstead, draft.currentAttributes?.rules.owner == edit.caller.path {
       edit.addsOptionalItems = true

@@ -44,12 +44,15 @@ struct Retention: Sendable {
   let minimumAge: Int64
   /// Whether the caller needs the trash to prevent a loss, even in a directory without a rule.
   let reliesOnTrash: Bool
+  /// Whether a removal must succeed even if the trash cannot take the file.
+  let prefersTrash: Bool
 
   init(_ cause: Cause, _ policy: TrashPolicy, _ request: OperationContext) {
     self.cause = cause
     self.policy = cause == .restoration ? .filesAndEmptyDirectories : policy
     self.minimumAge = Int64(request.minimumAgeForTrash)
     self.reliesOnTrash = request.defaultSecondsInTrash > 0
+    self.prefersTrash = request.prefersTrash
   }
 
   /// Whether the request comes from a mounted folder, where programs cannot choose to skip the trash.
@@ -61,7 +64,7 @@ struct Retention: Sendable {
     switch self.cause {
     case .restoration: false
     case .truncation: true
-    case .removal: self.minimumAge > 0
+    case .removal: self.minimumAge > 0 || self.prefersTrash
     case .rename, .upload: !self.reliesOnTrash && self.policy != .withContents
     }
   }

@@ -62,12 +62,15 @@ struct Trash: Sendable {
     // A gateway cannot keep files. It passes on the requests that must not delete one.
     let isMember = self.filesystem.member != nil
     let needsMember = restored != nil || retention.cause == .removal && !retention.mayDeleteInstead
-    if retention.policy != .nothing, isMember || needsMember {
+    // The caller may be unable to reach a member. The gateway then moves the file, if the members can delete it later.
+    let actsForMembers = retention.prefersTrash && !isMember ? await !self.membersOnlyStore() : false
+    if retention.policy != .nothing, isMember || needsMember || actsForMembers {
       do throws(FilesystemError) {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
         if seconds > 0, isMember { try? await self.filesystem.trashKeeper.register() }
+        if seconds > 0, actsForMembers { await self.filesystem.trashKeeper.reportChange() }
       } catch {
         keptSeconds = .failure(error)
       }

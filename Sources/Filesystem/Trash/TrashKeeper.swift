@@ -27,7 +27,12 @@ package struct TrashKeeper: Sendable {
     self.filesystem.roomSearches.forgetFailures()
     self.changeFlag.noteChange()
     guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
-    // If this fails, the leader still checks the trash once an hour.
+    await self.reportChange()
+  }
+
+  /// Asks the leader to check the trash. Unlike ``register()``, this works in a gateway.
+  func reportChange() async {
+    // If this fails, the leader still checks a registered trash once an hour.
     try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
   }
 
@@ -82,6 +87,7 @@ package struct TrashKeeper: Sendable {
         return self.isScanDue(after: former) || self.filesystem.fullDisk.hasUnhandledRefusals(of: member)
       }
       moment = self.member?.stateRevision
+      if self.member?.isLeading == true, self.hasChangeReport { try? await self.register() }
       guard let member, member.isLeading, self.record != nil else {
         if let member { self.filesystem.fullDisk.noteRefusalsHandled(of: member) }
         last = nil
