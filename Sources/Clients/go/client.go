@@ -33,9 +33,12 @@ type Client struct {
 	home       []*cluster
 	background context.Context
 	stop       context.CancelFunc
+	// Running operations still use the other fields after Close.
+	isClosed bool
 }
 
-// Close ends all connections. Operations that are under way fail. The client can be used again, and connects anew.
+// Close ends all connections. Operations that are under way fail, and locks are lost. The client can be used again, and
+// connects anew.
 func (c *Client) Close() error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -44,9 +47,9 @@ func (c *Client) Close() error {
 	}
 	c.stop()
 	for _, process := range c.processes {
-		process.close()
+		process.pool.close()
 	}
-	c.profile, c.processes, c.clusters, c.home = nil, nil, nil, nil
+	c.isClosed = true
 	return nil
 }
 
@@ -54,7 +57,7 @@ func (c *Client) Close() error {
 func (c *Client) begin() error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if c.profile != nil {
+	if c.profile != nil && !c.isClosed {
 		return nil
 	}
 	folder := c.Profile
@@ -78,7 +81,7 @@ func (c *Client) begin() error {
 	if len(starting) == 0 {
 		return newProfileError(folder, errors.New("profile.json names no process"))
 	}
-	c.profile = profile
+	c.profile, c.home, c.isClosed = profile, nil, false
 	c.background, c.stop = context.WithCancel(context.Background())
 	c.processes, c.clusters = map[string]*process{}, map[string]*cluster{}
 	for _, one := range starting {
@@ -104,11 +107,20 @@ func (c *Client) cluster(directory string) *cluster {
 	return known
 }
 
+// clusterOf returns the cluster of the directory of a process.
+func (c *Client) clusterOf(process *process) *cluster {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	return c.cluster(path.Dir(process.path))
+}
+
 // process returns the process at a path, which may have told new addresses. The caller holds the mutex.
 func (c *Client) process(description Process) *process {
 	known := c.processes[description.Path]
 	if known == nil {
 		known = &process{path: description.Path, profile: c.profile}
+		known.pool = newConnectionPool(known.connect, c.profile.isAnonymous())
+		known.pool.isClosed = c.isClosed
 		c.processes[description.Path] = known
 	}
 	known.learn(description.Addresses)

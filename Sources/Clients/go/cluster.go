@@ -3,11 +3,8 @@
 package blocktree
 
 import (
-	"context"
 	"sync"
 	"time"
-
-	"example.org/blocktree/blocktreev1"
 )
 
 // memberInterval is how long the client waits before it asks a cluster again who its members are.
@@ -17,11 +14,8 @@ const memberInterval = time.Minute
 type cluster struct {
 	directory string
 	// Whether the client begins here.
-	isHome bool
-	// Small changes, and whole files, which take long: a process refuses an operation that 1,024 later ones of its
-	// session have overtaken.
-	changes   numbering
-	transfers numbering
+	isHome    bool
+	numbering numbering
 
 	mutex sync.Mutex
 	// In the order in which they are asked: the one that served last comes first.
@@ -32,7 +26,7 @@ type cluster struct {
 }
 
 func newCluster(directory string) *cluster {
-	return &cluster{directory: directory, changes: newNumbering(), transfers: newNumbering()}
+	return &cluster{directory: directory, numbering: newNumbering()}
 }
 
 func (c *cluster) add(process *process) {
@@ -98,51 +92,4 @@ func (c *cluster) mustLearn() bool {
 	}
 	c.learned = time.Now()
 	return true
-}
-
-// A numbering gives operations ids, so that a process performs each once, however often the client sends it.
-type numbering struct {
-	// Holds one value while no goroutine uses the fields below.
-	turn     chan struct{}
-	session  []byte
-	sequence uint64
-	used     time.Time
-}
-
-// disuseMax is how long a session may go unused. A process forgets the oldest ones.
-const disuseMax = 10 * time.Minute
-
-func newNumbering() numbering {
-	numbering := numbering{turn: make(chan struct{}, 1)}
-	numbering.turn <- struct{}{}
-	return numbering
-}
-
-// next returns an id that was not used before. If there is no session, open must return one.
-func (n *numbering) next(ctx context.Context, open func() ([]byte, error)) (*blocktreev1.OperationId, error) {
-	select {
-	case <-n.turn:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	defer func() { n.turn <- struct{}{} }()
-	if n.session == nil || time.Since(n.used) > disuseMax {
-		session, err := open()
-		if err != nil {
-			return nil, err
-		}
-		n.session, n.sequence = session, 0
-	}
-	n.used = time.Now()
-	n.sequence++
-	return &blocktreev1.OperationId{Session: n.session, Sequence: n.sequence}, nil
-}
-
-// forget has the next id come from a new session, if the one of this id is still in use.
-func (n *numbering) forget(id *blocktreev1.OperationId) {
-	<-n.turn
-	defer func() { n.turn <- struct{}{} }()
-	if string(n.session) == string(id.Session) {
-		n.session = nil
-	}
 }

@@ -20,7 +20,8 @@ var _ grpc.ClientConnInterface = (*Client)(nil)
 
 // Invoke makes a unary call of the schema, for the clients in package blocktreev1. It goes to the process that serves
 // the path in the request, and is repeated as the client's own operations are: if the request takes an operation id, it
-// gets one. A call that changes something and takes no id is not repeated once a process may have performed it.
+// gets one. A call that changes something and takes no id is not repeated once a process may have performed it. A
+// request about an open file goes to the process that has opened the file.
 func (c *Client) Invoke(ctx context.Context, method string, request, answer interface{}, options ...grpc.CallOption) error {
 	message, ok := request.(proto.Message)
 	if !ok {
@@ -33,8 +34,15 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 	number := fields.ByName("operation")
 	if number != nil && !message.ProtoReflect().Has(number) {
 		operation.isRepeatable = true
-		operation.numbering = func(cluster *cluster) *numbering { return &cluster.changes }
+		operation.takesID = true
 		operation.canCancel = strings.HasPrefix(method, "/blocktree.v1.FilesystemService/")
+	}
+	if waits(message) {
+		operation.class = longCall
+	}
+	var err error
+	if operation.only, err = c.processOf(ctx, message); err != nil {
+		return err
 	}
 	return c.perform(ctx, operation, func(a *attempt) error {
 		sent := message
@@ -63,21 +71,6 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 	})
 }
 
-// NewStream begins a streaming call of the schema, for the clients in package blocktreev1, at the process that the
-// client would ask first. It is not repeated, and redirects are errors: [Client.Open], [Client.Upload] and
-// [Client.Serve] do better.
-func (c *Client) NewStream(
-	ctx context.Context, description *grpc.StreamDesc, method string, options ...grpc.CallOption,
-) (grpc.ClientStream, error) {
-	var stream grpc.ClientStream
-	err := c.perform(ctx, operation{path: "/"}, func(a *attempt) error {
-		var err error
-		stream, err = a.ClientConn.NewStream(ctx, description, method, options...)
-		return err
-	})
-	return stream, err
-}
-
 // pathFields are the fields of requests that say where in the tree they belong.
 var pathFields = []protoreflect.Name{"path", "existing", "from", "to"}
 
@@ -100,11 +93,58 @@ func pathOf(message proto.Message) string {
 	}
 	common := paths[0]
 	for _, other := range paths[1:] {
+		// The process refuses relative paths, which never lead up to the root.
+		common = path.Clean("/" + common)
 		for common != "/" && !isWithin(other, common) {
 			common = path.Dir(common)
 		}
 	}
 	return common
+}
+
+// waits reports whether the answer to a request depends on another program.
+func waits(message proto.Message) bool {
+	fields := message.ProtoReflect().Descriptor().Fields()
+	return fields.ByName("wait_ms") != nil || fields.ByName("timeout_ms") != nil
+}
+
+// processOf returns the process that has the open files of a request; nil if the request names none.
+func (c *Client) processOf(ctx context.Context, message proto.Message) (*process, error) {
+	var addresses []string
+	switch request := message.(type) {
+	case interface{ GetOpenFile() string }:
+		addresses = []string{request.GetOpenFile()}
+	case interface{ GetOpenFiles() []string }:
+		addresses = request.GetOpenFiles()
+	}
+	name := ""
+	for _, address := range addresses {
+		// An address is the path of the process, "@" and numbers. Any process can refuse a malformed one.
+		if end := strings.LastIndex(address, "@"); end > 0 && isClean(address[:end]) {
+			if name != "" && name != address[:end] {
+				return nil, newInvalidError("the files are open at different processes: make one call for each process")
+			}
+			name = address[:end]
+		}
+	}
+	if name == "" {
+		return nil, nil
+	}
+	if err := c.begin(); err != nil {
+		return nil, err
+	}
+	known := func() *process {
+		c.mutex.Lock()
+		defer c.mutex.Unlock()
+		return c.processes[name]
+	}
+	if known() == nil {
+		// Another client has opened the file.
+		if _, err := c.members(ctx, path.Dir(name)); err != nil {
+			return nil, err
+		}
+	}
+	return known(), nil
 }
 
 // isReading reports whether a call changes nothing, by its name in the schema.

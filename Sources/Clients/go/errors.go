@@ -33,11 +33,15 @@ type Error struct {
 	Message string
 	// Metadata holds details by name, which depend on the reason.
 	Metadata map[string]string
+	// MayBeDone says that the change may have been made, or the message handled, or that this may still happen.
+	MayBeDone bool
 
 	// The paths that the operation was about, for the text.
 	subject string
 	// Where a redirect leads that did not come as metadata.
 	redirect *redirect
+	// The underlying error, if it is not from a process.
+	cause error
 }
 
 // reasonDomain is the domain in the google.rpc.ErrorInfo of all errors of Blocktree.
@@ -45,13 +49,20 @@ const reasonDomain = "blocktree"
 
 // Reasons that the client acts on, or reports itself.
 const (
+	reasonActorStopped      = "ACTOR_STOPPED"
 	reasonAlreadyExists     = "ALREADY_EXISTS"
 	reasonBusy              = "BUSY"
 	reasonConflict          = "CONFLICT"
 	reasonCredentialRefused = "CREDENTIAL_REFUSED"
 	reasonCrossGeneration   = "CROSS_GENERATION"
+	reasonFenced            = "FENCED"
 	reasonGenerationFrozen  = "GENERATION_FROZEN"
+	reasonInvalidRequest    = "INVALID_REQUEST"
+	reasonIsDirectory       = "IS_DIRECTORY"
+	reasonLimitReached      = "LIMIT_REACHED"
+	reasonLocked            = "LOCKED"
 	reasonMessageRefused    = "MESSAGE_REFUSED"
+	reasonNoSuchActor       = "NO_SUCH_ACTOR"
 	reasonNoSuchService     = "NO_SUCH_SERVICE"
 	reasonNotFound          = "NOT_FOUND"
 	reasonNotLeader         = "NOT_LEADER"
@@ -102,6 +113,9 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
+// Unwrap returns the underlying error, such as that of a source that failed during the retry of an upload.
+func (e *Error) Unwrap() error { return e.cause }
+
 // GRPCStatus lets [status.FromError] and [status.Code] read the error.
 func (e *Error) GRPCStatus() *status.Status {
 	result := status.New(e.Code, e.Message)
@@ -134,6 +148,12 @@ func newError(err error) *Error {
 	return result
 }
 
+func newClosedError() *Error { return &Error{Code: codes.Canceled, Message: "the client is closed"} }
+
+func newInvalidError(message string) *Error {
+	return &Error{Code: codes.InvalidArgument, Reason: reasonInvalidRequest, Message: message}
+}
+
 // isTransient reports whether the operation may succeed at another process, or later.
 func (e *Error) isTransient() bool {
 	return e.Code == codes.Unavailable || e.Reason == reasonBusy || e.Reason == reasonStaleIncarnation ||
@@ -154,6 +174,11 @@ func (e *Error) isUndone() bool {
 func (e *Error) isRefusal() bool {
 	return e.Reason != "" && !e.isUndone() && e.Code != codes.Unavailable && e.Code != codes.DeadlineExceeded &&
 		e.Code != codes.Canceled
+}
+
+// isOutcomeUnknown reports whether a request that was sent may have been performed despite the error.
+func (e *Error) isOutcomeUnknown() bool {
+	return !e.isUndone() && !e.isRefusal() || e.Code == codes.Internal || e.Reason == reasonActorStopped
 }
 
 // isLasting reports whether waiting does not help once all processes of a cluster have said the same.

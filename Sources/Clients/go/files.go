@@ -33,17 +33,13 @@ func (c *Client) MkdirAll(ctx context.Context, path string) error {
 	return err
 }
 
-// Remove removes a file, a symbolic link or an empty directory for good, without the trash.
-func (c *Client) Remove(ctx context.Context, path string) error {
-	request := &blocktreev1.RemoveRequest{Path: path, Kind: blocktreev1.RemoveKind_REMOVE_KIND_ANY}
-	_, err := c.files().Remove(ctx, request)
-	return err
-}
+// Remove removes a file, a symbolic link or an empty directory. It goes to the trash if a trash rule applies.
+func (c *Client) Remove(ctx context.Context, path string) error { return c.With().Remove(ctx, path) }
 
-// Rename gives a file or directory another path, in one step. It replaces a file or an empty directory there.
+// Rename gives a file or directory another path, in one step. It replaces a file or an empty directory there. A
+// replaced file goes to the trash if a trash rule applies.
 func (c *Client) Rename(ctx context.Context, from string, to string) error {
-	_, err := c.files().Rename(ctx, &blocktreev1.RenameRequest{From: from, To: to})
-	return err
+	return c.With().Rename(ctx, from, to)
 }
 
 // ReadDir returns all entries of a directory, sorted by name. Use [Client.List] for large directories.
@@ -105,8 +101,13 @@ func (l *Listing) Err() error { return l.err }
 
 // ReadFile returns the content of a file. Use [Client.Open] or [Client.Download] for large ones.
 func (c *Client) ReadFile(ctx context.Context, path string) ([]byte, error) {
+	file := &File{client: c, ctx: ctx, path: path, class: shortCall}
+	if err := file.request(); err != nil {
+		return nil, err
+	}
+	defer file.Close()
 	var content bytes.Buffer
-	err := c.Download(ctx, path, &content)
+	_, err := content.ReadFrom(file)
 	return content.Bytes(), err
 }
 
@@ -121,15 +122,7 @@ func (c *Client) Download(ctx context.Context, path string, target io.Writer) er
 	return err
 }
 
-// smallByteCount is the largest file that is numbered among small operations.
-const smallByteCount = 1 << 20
-
 // WriteFile stores a file, as [Client.Upload] does.
 func (c *Client) WriteFile(ctx context.Context, path string, data []byte) error {
-	numbering := func(cluster *cluster) *numbering { return &cluster.changes }
-	if len(data) > smallByteCount {
-		numbering = transfers
-	}
-	_, err := c.upload(ctx, path, bytes.NewReader(data), numbering)
-	return err
+	return c.With().WriteFile(ctx, path, data)
 }

@@ -77,10 +77,8 @@ func (c *Client) message(ctx context.Context, directory string, service string, 
 		Metadata: map[string]string{"scope": directory},
 	}
 	for _, process := range processes {
-		attempt := &attempt{}
-		if attempt.ClientConn, err = process.connect(); err == nil {
-			err = try(attempt)
-		}
+		attempt := &attempt{ClientConn: process.connection(longCall)}
+		err := try(attempt)
 		if err == nil {
 			return nil
 		}
@@ -91,6 +89,7 @@ func (c *Client) message(ctx context.Context, directory string, service string, 
 			// The service may be there.
 			missing = failure
 		default:
+			failure.MayBeDone = attempt.isSent && failure.isOutcomeUnknown()
 			return failure
 		}
 	}

@@ -26,16 +26,16 @@ const (
 	receiveByteCountMax = 16 << 20
 )
 
-// A process is one that the client may call, with the connection to it, if it has been called.
+// A process is one that the client may call, with the connections to it, if it has been called.
 type process struct {
 	path    string
 	profile *profile
+	pool    *connectionPool
 	// Whether the caller has chosen the addresses.
 	isFixed bool
 
-	mutex      sync.Mutex
-	addresses  []string
-	connection *grpc.ClientConn
+	mutex     sync.Mutex
+	addresses []string
 	// The alert by which the process's TLS refuses the caller, if the last connection ended so.
 	refusal error
 	// Why the last attempt to connect failed, and what to do.
@@ -70,15 +70,15 @@ func contains(list []string, text string) bool {
 	return false
 }
 
-// connect returns the connection, which grpc-go makes and renews by itself.
+// connection returns the connection for calls of a class.
+func (p *process) connection(class callClass) grpc.ClientConnInterface {
+	return pooledConnection{p.pool, class}
+}
+
+// connect returns a new connection, which grpc-go makes and renews by itself.
 func (p *process) connect() (*grpc.ClientConn, error) {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
-	if p.connection != nil {
-		return p.connection, nil
-	}
 	retries := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
-	connection, err := grpc.Dial(
+	return grpc.Dial(
 		// Any name will do, as the dialer knows the addresses.
 		"passthrough:///process",
 		grpc.WithTransportCredentials(&refusalCredentials{p.profile.transportCredentials(p.path), p}),
@@ -88,8 +88,6 @@ func (p *process) connect() (*grpc.ClientConn, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(receiveByteCountMax)),
 	)
-	p.connection = connection
-	return connection, err
 }
 
 func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
@@ -121,15 +119,6 @@ func (p *process) unreachable(otherwise string) string {
 		otherwise = p.failure
 	}
 	return "cannot reach " + p.path + ": " + otherwise
-}
-
-func (p *process) close() {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
-	if p.connection != nil {
-		p.connection.Close()
-		p.connection = nil
-	}
 }
 
 // refusalNow returns an error if the process does not take the caller's credential.

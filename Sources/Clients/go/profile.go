@@ -93,11 +93,16 @@ func readProfile(folder string) (*profile, error) {
 	return &profile{folder: folder, roots: roots, domain: encode(key[:]), processes: description.Processes}, nil
 }
 
+func (p *profile) isAnonymous() bool {
+	_, err := os.Stat(filepath.Join(p.folder, "credential.pem"))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 // credential reads the caller's certificate chain and key, which btrpc may have renewed since the last time. It is
 // empty for an anonymous caller.
 func (p *profile) credential() (*tls.Certificate, error) {
 	chain, key := filepath.Join(p.folder, "credential.pem"), filepath.Join(p.folder, "key.pem")
-	if _, err := os.Stat(chain); errors.Is(err, fs.ErrNotExist) {
+	if p.isAnonymous() {
 		return &tls.Certificate{}, nil
 	}
 	identity, err := tls.LoadX509KeyPair(chain, key)

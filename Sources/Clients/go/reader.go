@@ -5,6 +5,7 @@ package blocktree
 import (
 	"context"
 	"io"
+	"io/fs"
 
 	"example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc/codes"
@@ -14,12 +15,18 @@ import (
 const stallCountMax = 10
 
 // File is a file that is being read. All bytes are from the same version of the file, even if it is replaced meanwhile.
-// Its methods must not be called at the same time.
+// Its methods must not be called at the same time, except for ReadAt.
 type File struct {
 	client *Client
 	ctx    context.Context
 	path   string
 	info   *FileInfo
+	class  callClass
+	// The offset at which the transfer stops; 0 for the end of the file.
+	end uint64
+	// The offset of the next Read.
+	offset   int64
+	isClosed bool
 
 	stream blocktreev1.FilesystemService_ReadClient
 	cancel context.CancelFunc
@@ -36,7 +43,7 @@ type File struct {
 //
 // The context counts until the file is closed.
 func (c *Client) Open(ctx context.Context, path string) (*File, error) {
-	file := &File{client: c, ctx: ctx, path: path}
+	file := &File{client: c, ctx: ctx, path: path, class: longCall}
 	if err := file.request(); err != nil {
 		return nil, err
 	}
@@ -46,9 +53,12 @@ func (c *Client) Open(ctx context.Context, path string) (*File, error) {
 // request has a process send the rest of the file.
 func (f *File) request() error {
 	ctx, cancel := context.WithCancel(f.ctx)
-	operation := operation{path: f.path, subject: f.path, isRepeatable: true}
+	operation := operation{path: f.path, subject: f.path, isRepeatable: true, class: f.class}
 	err := f.client.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.ReadRequest{Path: a.path, Offset: f.position}
+		if f.end > f.position {
+			request.Length = f.end - f.position
+		}
 		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Read(ctx, request)
 		if err != nil {
 			return err
@@ -85,7 +95,9 @@ func (f *File) begin(first *blocktreev1.ReadResponse) error {
 			Metadata: map[string]string{"path": f.path},
 		}
 	}
-	f.info = info
+	if f.info == nil {
+		f.info = info
+	}
 	f.receive(first.Data)
 	return nil
 }
@@ -103,6 +115,16 @@ func (f *File) Stat() (*FileInfo, error) { return f.info, nil }
 
 // Read reads the next bytes.
 func (f *File) Read(buffer []byte) (int, error) {
+	if f.isClosed {
+		return 0, newClosedFileError()
+	}
+	if uint64(f.offset) != f.position-uint64(len(f.data)) {
+		f.cancel()
+		f.position, f.data = uint64(f.offset), nil
+		if f.err = io.EOF; f.offset < f.info.Size() {
+			f.err = f.request()
+		}
+	}
 	for len(f.data) == 0 && f.err == nil && len(buffer) > 0 {
 		answer, err := f.stream.Recv()
 		if err == nil {
@@ -123,17 +145,69 @@ func (f *File) Read(buffer []byte) (int, error) {
 	}
 	count := copy(buffer, f.data)
 	f.data = f.data[count:]
+	f.offset += int64(count)
 	if count == 0 && len(buffer) > 0 {
 		return 0, f.err
 	}
 	return count, nil
 }
 
+// Seek sets the offset of the next Read, which requests the file again from there. If the file has changed by then,
+// Read fails with the reason CONFLICT.
+func (f *File) Seek(offset int64, whence int) (int64, error) {
+	if f.isClosed {
+		return 0, newClosedFileError()
+	}
+	switch whence {
+	case io.SeekStart:
+	case io.SeekCurrent:
+		offset += f.offset
+	case io.SeekEnd:
+		offset += f.info.Size()
+	default:
+		return 0, newInvalidError("whence must be io.SeekStart, io.SeekCurrent or io.SeekEnd")
+	}
+	if offset < 0 {
+		return 0, newInvalidError("the offset is negative")
+	}
+	f.offset = offset
+	return offset, nil
+}
+
+// ReadAt reads a range with a request of its own. If the file has changed, it fails with the reason CONFLICT.
+func (f *File) ReadAt(buffer []byte, offset int64) (int, error) {
+	switch {
+	case f.isClosed:
+		return 0, newClosedFileError()
+	case offset < 0:
+		return 0, newInvalidError("the offset is negative")
+	case len(buffer) == 0:
+		return 0, nil
+	case offset >= f.info.Size():
+		return 0, io.EOF
+	}
+	part := &File{
+		client: f.client, ctx: f.ctx, path: f.path, info: f.info, class: shortCall,
+		offset: offset, position: uint64(offset), end: uint64(offset) + uint64(len(buffer)),
+	}
+	if err := part.request(); err != nil {
+		return 0, err
+	}
+	defer part.Close()
+	count, err := io.ReadFull(part, buffer)
+	if err == io.ErrUnexpectedEOF {
+		err = io.EOF
+	}
+	return count, err
+}
+
 // Close ends the transfer. Reading afterwards fails.
 func (f *File) Close() error {
 	f.cancel()
-	if f.err == nil {
-		f.err = &Error{Code: codes.Canceled, Message: "the file is closed"}
-	}
+	f.isClosed = true
 	return nil
+}
+
+func newClosedFileError() *Error {
+	return &Error{Code: codes.Canceled, Message: "the file is closed", cause: fs.ErrClosed}
 }

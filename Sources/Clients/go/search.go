@@ -35,19 +35,25 @@ type operation struct {
 	isChange bool
 	// Whether it may be sent again after it may have been performed.
 	isRepeatable bool
-	// Where its id comes from; nil if it takes none.
-	numbering func(*cluster) *numbering
-	// Whether CancelOperation applies: the filesystem service performs the operation, with an id from numbering.
+	// Whether it gets an operation id.
+	takesID bool
+	// Whether CancelOperation applies: the filesystem service performs the operation, with an id from this client.
 	canCancel bool
+	// Chooses the connection to each process.
+	class callClass
+	// The only process that can perform it, because it has the open file; otherwise nil.
+	only *process
 }
 
 // An attempt is one call for an operation, to one process.
 type attempt struct {
-	*grpc.ClientConn
+	ClientConn grpc.ClientConnInterface
+	process    *process
+	cluster    *cluster
 	// The path to ask for: symbolic links may have led elsewhere.
 	path string
 	id   *blocktreev1.OperationId
-	// To be set when the process may have received the call.
+	// To be set when the process may have received the whole request.
 	isSent bool
 	// To be set when the error is not the process's, and ends the operation.
 	isFinal bool
@@ -64,6 +70,7 @@ type search struct {
 	roundCount    int
 	redirectCount int
 	id            *blocktreev1.OperationId
+	session       *session
 	// Whether a failed attempt may have been performed.
 	isUncertain bool
 	// Whether a session was lost already.
@@ -79,11 +86,26 @@ func (c *Client) perform(ctx context.Context, operation operation, try func(*att
 		return err
 	}
 	s := &search{client: c, operation: operation, cluster: c.route(operation.path), asked: map[*process]bool{}}
+	if operation.only != nil {
+		s.cluster = c.clusterOf(operation.only)
+	}
+	defer s.releaseID()
 	err := s.run(ctx, try)
-	if failure, ok := err.(*Error); ok {
-		failure.subject = operation.subject
+	// An error with a subject comes from the source of an upload.
+	if failure, ok := err.(*Error); ok && failure.subject == "" {
+		failure.subject, failure.MayBeDone = operation.subject, s.isUncertain
+	} else if err != nil && s.isUncertain {
+		return &Error{Code: codes.Unknown, Message: err.Error(), MayBeDone: true, subject: operation.subject, cause: err}
 	}
 	return err
+}
+
+// releaseID ends the use of the operation's id. Another attempt gets a new one.
+func (s *search) releaseID() {
+	if s.id != nil {
+		s.session.finish(s.id)
+		s.id = nil
+	}
 }
 
 func (s *search) run(ctx context.Context, try func(*attempt) error) error {
@@ -99,7 +121,7 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 		}
 		if err == nil {
 			s.cluster.prefer(process)
-			s.client.learnMembers(s.cluster, attempt.ClientConn)
+			s.client.learnMembers(s.cluster, process.connection(shortCall))
 			return nil
 		}
 		if attempt.isFinal {
@@ -147,12 +169,17 @@ func (s *search) cancel(ctx context.Context, refusal *Error) error {
 	if answer.GetWasApplied() {
 		return nil
 	}
+	s.isUncertain = err != nil
 	return refusal
 }
 
 // next returns the process to ask now. When each was asked, it waits, and begins anew.
 func (s *search) next(ctx context.Context) (*process, error) {
-	if process := s.cluster.next(s.asked); process != nil {
+	if s.only != nil {
+		if !s.asked[s.only] {
+			return s.only, nil
+		}
+	} else if process := s.cluster.next(s.asked); process != nil {
 		return process, nil
 	}
 	if s.last == nil {
@@ -182,7 +209,7 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	s.roundCount++
 	s.redirectCount = 0
 	s.asked = map[*process]bool{}
-	if !s.isUncertain && !s.cluster.isHome {
+	if !s.isUncertain && !s.cluster.isHome && s.only == nil {
 		// The cluster may have moved, or be gone: those above know.
 		s.cluster.remember(0)
 		s.turn(s.client.route(s.path))
@@ -201,20 +228,18 @@ func (s *search) ended(ctx context.Context) *Error {
 
 func (s *search) turn(cluster *cluster) {
 	if cluster != s.cluster {
-		s.cluster, s.id, s.asked = cluster, nil, map[*process]bool{}
+		s.releaseID()
+		s.cluster, s.asked = cluster, map[*process]bool{}
 	}
 }
 
 // attempt connects to a process, and gives the operation an id if it needs one.
 func (s *search) attempt(ctx context.Context, process *process) (*attempt, error) {
-	attempt := &attempt{path: s.path}
+	attempt := &attempt{ClientConn: process.connection(s.class), process: process, cluster: s.cluster, path: s.path}
 	var err error
-	if attempt.ClientConn, err = process.connect(); err != nil || s.numbering == nil {
-		return attempt, err
-	}
-	if s.id == nil {
-		s.id, err = s.numbering(s.cluster).next(ctx, func() ([]byte, error) {
-			files := blocktreev1.NewFilesystemServiceClient(attempt.ClientConn)
+	if s.takesID && s.id == nil {
+		s.id, s.session, err = s.cluster.numbering.next(ctx, func() ([]byte, error) {
+			files := blocktreev1.NewFilesystemServiceClient(process.connection(shortCall))
 			answer, err := files.OpenSession(ctx, &blocktreev1.FilesystemServiceOpenSessionRequest{})
 			return answer.GetSession(), err
 		})
@@ -225,6 +250,9 @@ func (s *search) attempt(ctx context.Context, process *process) (*attempt, error
 
 // failed decides what a failure means. It returns the error if that ends the operation.
 func (s *search) failed(ctx context.Context, process *process, attempt *attempt, err *Error) error {
+	if s.isChange && attempt.isSent && err.isOutcomeUnknown() {
+		s.isUncertain = true
+	}
 	if ctx.Err() != nil {
 		return s.ended(ctx)
 	}
@@ -241,20 +269,18 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 	}
 	s.last = err
 	switch {
-	case err.Reason == reasonRedirected:
+	case err.Reason == reasonRedirected && s.only == nil:
 		return s.redirected(err)
 	case err.Reason == reasonSessionUnknown && !s.isUncertain && !s.hasRenewed && s.id != nil:
-		s.numbering(s.cluster).forget(s.id)
-		s.id, s.hasRenewed = nil, true
+		s.session.isLost.Store(true)
+		s.releaseID()
+		s.hasRenewed = true
 		return nil
 	case !err.isTransient():
 		return err
 	}
-	if attempt.isSent && !err.isUndone() {
-		if !s.isRepeatable {
-			return err
-		}
-		s.isUncertain = s.isChange
+	if attempt.isSent && !err.isUndone() && !s.isRepeatable {
+		return err
 	}
 	s.asked[process] = true
 	if leader := err.Metadata["leader"]; err.Reason == reasonNotLeader && isClean(leader) {
@@ -311,7 +337,7 @@ func (c *Client) member(cluster *cluster, described Process) *process {
 
 // learnMembers asks a cluster now and then who its members are. The profile may name one only, and others may have
 // joined since: when that one is gone, no other process could be found.
-func (c *Client) learnMembers(cluster *cluster, connection *grpc.ClientConn) {
+func (c *Client) learnMembers(cluster *cluster, connection grpc.ClientConnInterface) {
 	if len(c.Processes) > 0 || !cluster.mustLearn() {
 		return
 	}

@@ -74,7 +74,8 @@ func (p *scriptedProcess) client(t *testing.T) *Client {
 	root := newCluster("/")
 	root.isHome = true
 	anonymous := &profile{folder: t.TempDir()}
-	root.add(&process{path: "/process", profile: anonymous, connection: connection})
+	pool := newConnectionPool(func() (*grpc.ClientConn, error) { return connection, nil }, false)
+	root.add(&process{path: "/process", profile: anonymous, pool: pool})
 	return &Client{Processes: []Process{{Path: "/process"}}, profile: anonymous, clusters: map[string]*cluster{"/": root}}
 }
 

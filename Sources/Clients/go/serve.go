@@ -100,13 +100,9 @@ type hosting struct {
 
 // serveAt hosts a service at one process until the stream ends. It reports whether callers could reach the service.
 func serveAt(ctx context.Context, process *process, service string, handle Handler) (bool, error) {
-	connection, err := process.connect()
-	if err != nil {
-		return false, err
-	}
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := blocktreev1.NewRelayServiceClient(connection).Attach(streaming)
+	stream, err := blocktreev1.NewRelayServiceClient(process.connection(longCall)).Attach(streaming)
 	if err != nil {
 		return false, err
 	}

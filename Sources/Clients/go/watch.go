@@ -166,7 +166,7 @@ func (w *Watch) connect() (*blocktreev1.WatchResponse, error) {
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(w.ctx)
 	var report *blocktreev1.WatchResponse
-	operation := operation{path: w.path, subject: w.path, isRepeatable: true}
+	operation := operation{path: w.path, subject: w.path, isRepeatable: true, class: longCall}
 	err := w.client.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.WatchRequest{Path: a.path, Recursive: w.options.Recursive, Position: w.position}
 		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Watch(ctx, request)
@@ -218,7 +218,7 @@ func (w *Watch) wait(failure *Error, wasConnected bool) *Error {
 		return newError(w.ctx.Err())
 	}
 	if w.background.Err() != nil {
-		return &Error{Code: codes.Canceled, Message: "the client is closed"}
+		return newClosedError()
 	}
 	if w.pause *= 2; w.pause > watchPauseMax {
 		w.pause = watchPauseMax

@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package blocktree
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc/codes"
+)
+
+const (
+	// leaseMargin is how long before the end of its lease a lock counts as lost.
+	leaseMargin = 2 * time.Second
+	// leaseCallTimeout is how long a process may take before the client moves the lock to another one.
+	leaseCallTimeout = 2 * time.Second
+	// lockWait is the wait for a conflicting lock in one call. It shortens the first lease, which begins with the call.
+	lockWait = 2 * time.Second
+	// lockRetryPause lies between two attempts to find a process for a lock.
+	lockRetryPause = 100 * time.Millisecond
+	// openingCountMax is how many openings that may have a lock are remembered.
+	openingCountMax = 8
+)
+
+// A lockLease makes the calls that get a lock and keep it. One goroutine uses it at a time.
+type lockLease struct {
+	client  *Client
+	path    string
+	kind    blocktreev1.LockKind
+	cluster *cluster
+	// The openings that may have the lock, oldest first. After lost answers there are several, and closing any of them
+	// could release the lock.
+	openings   []*opening
+	token      uint64
+	validUntil time.Time
+}
+
+// An opening is a file that is open at one process.
+type opening struct {
+	*blocktreev1.OpenFileResponse
+	process *process
+}
+
+func (o *opening) files(class callClass) blocktreev1.FilesystemServiceClient {
+	return blocktreev1.NewFilesystemServiceClient(o.process.connection(class))
+}
+
+// acquire opens the file and gets the lock, at another process if the first one stops.
+func (l *lockLease) acquire(ctx context.Context, waits bool) *Error {
+	_, isLimited := ctx.Deadline()
+	for end := time.Now().Add(patience); ; {
+		isExclusive := l.kind == blocktreev1.LockKind_LOCK_KIND_EXCLUSIVE
+		file, err := l.open(ctx, isExclusive)
+		if err != nil && err.Reason == reasonNotFound && !isExclusive {
+			file, err = l.open(ctx, true)
+		}
+		if err != nil {
+			return err
+		}
+		// An earlier opening may have got the lock without its answer arriving.
+		if err = l.takeOver(ctx, file); err != nil && err.Reason == reasonFenced {
+			l.keepOnly(file)
+			err = l.request(ctx, file, 0, nil)
+		}
+		// A grant that took longer than its lease is requested again.
+		for err == nil && time.Until(l.validUntil) < renewalInterval || err != nil && err.Reason == reasonLocked && waits {
+			conflict := err
+			end = time.Now().Add(patience)
+			err = l.request(ctx, file, lockWait, nil)
+			if err != nil && conflict != nil && (ctx.Err() != nil || err.Code == codes.DeadlineExceeded) {
+				conflict.Code = err.Code
+				return conflict
+			}
+		}
+		if err == nil || !mayMeanProcessLoss(err) || !isLimited && time.Now().After(end) {
+			return err
+		}
+		if !sleep(ctx, lockRetryPause) {
+			return newError(ctx.Err())
+		}
+	}
+}
+
+// open opens the file by its path.
+func (l *lockLease) open(ctx context.Context, creates bool) (*opening, *Error) {
+	file := &opening{}
+	// A retry needs no id: it opens the same file, and the unused opening expires.
+	operation := operation{path: l.path, isChange: creates, isRepeatable: true}
+	err := l.client.perform(ctx, operation, func(a *attempt) (err error) {
+		l.path, l.cluster, file.process = a.path, a.cluster, a.process
+		request := &blocktreev1.OpenFileRequest{Path: a.path, Writes: creates, Creates: creates}
+		file.OpenFileResponse, err = file.files(shortCall).OpenFile(ctx, request)
+		return err
+	})
+	if err != nil {
+		return nil, newError(err)
+	}
+	return file, nil
+}
+
+// request asks for the lock once.
+func (l *lockLease) request(ctx context.Context, file *opening, wait time.Duration, formerHolder []byte) *Error {
+	class := leaseCall
+	if wait > 0 {
+		class = longCall
+	}
+	sent := time.Now()
+	answer, err := file.files(class).LockFile(ctx, &blocktreev1.LockFileRequest{
+		OpenFile: file.OpenFile, Kind: l.kind, WaitMs: uint32(wait.Milliseconds()), FormerHolder: formerHolder,
+		OutlivesProcess: true,
+	})
+	if err != nil {
+		return newError(err)
+	}
+	if formerHolder != nil && len(answer.Holder) == 0 {
+		// An earlier release has ignored the former holder, and granted a new lock.
+		return newFencedError()
+	}
+	file.Holder, l.token = answer.Holder, answer.Token
+	l.extend(sent, answer.LeaseMs)
+	return nil
+}
+
+func (l *lockLease) extend(sent time.Time, milliseconds uint32) {
+	l.validUntil = sent.Add(time.Duration(milliseconds)*time.Millisecond - leaseMargin)
+}
+
+// takeOver moves the lock to a new opening. The error has the reason FENCED if no earlier opening has the lock.
+func (l *lockLease) takeOver(ctx context.Context, file *opening) *Error {
+	if len(l.openings) == openingCountMax {
+		// The first opening is the most likely holder.
+		l.openings = append(l.openings[:1], l.openings[2:]...)
+	}
+	formers := l.openings
+	l.openings = append(l.openings, file)
+	// Oldest first, because a delayed request can only move the lock to a newer opening.
+	for _, former := range formers {
+		if len(former.Holder) == 0 {
+			continue
+		}
+		err := l.request(ctx, file, 0, former.Holder)
+		if err == nil {
+			l.keepOnly(file)
+		}
+		if err == nil || err.Reason != reasonFenced && err.Reason != reasonInvalidRequest {
+			return err
+		}
+	}
+	return newFencedError()
+}
+
+// keepOnly closes all openings before the newest one. It does not wait, because their processes may be gone.
+func (l *lockLease) keepOnly(newest *opening) {
+	go closeOpenings(l.openings[:len(l.openings)-1])
+	l.openings = []*opening{newest}
+}
+
+// renew extends the lease, at another process if necessary. It returns an error only if a process says that the lock
+// is lost. If none answers, it returns when the lease is no longer valid.
+func (l *lockLease) renew(ctx context.Context) *Error {
+	ctx, cancel := context.WithDeadline(ctx, l.validUntil)
+	defer cancel()
+	asked := map[*process]bool{l.openings[0].process: true}
+	err := l.keep(ctx)
+	for err != nil && mayMeanProcessLoss(err) {
+		if !sleep(ctx, lockRetryPause) {
+			return nil
+		}
+		if next := l.cluster.next(asked); next != nil {
+			asked[next] = true
+			err = l.move(ctx, next)
+		} else {
+			asked = make(map[*process]bool)
+		}
+	}
+	return err
+}
+
+// keep extends the lease at the process that has the lock.
+func (l *lockLease) keep(ctx context.Context) *Error {
+	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
+	defer cancel()
+	file, sent := l.openings[0], time.Now()
+	answer, err := file.files(leaseCall).KeepFiles(ctx, &blocktreev1.KeepFilesRequest{OpenFiles: []string{file.OpenFile}})
+	if err != nil {
+		return newError(err)
+	}
+	if len(answer.Files) != 1 {
+		return malformed("files")
+	}
+	kept := answer.Files[0]
+	if kept.LeaseMs > 0 && kept.HasLostLocks {
+		return newFencedError()
+	}
+	// A process without contact to the leader still answers, but its lease runs out.
+	if time.Duration(kept.LeaseMs)*time.Millisecond < leaseMargin+leaseCallTimeout+renewalInterval {
+		return &Error{Code: codes.Unavailable, Message: "the process no longer renews the lock"}
+	}
+	if len(kept.Proof) > 0 {
+		file.Proof = kept.Proof
+	}
+	l.extend(sent, kept.LeaseMs)
+	return nil
+}
+
+// move opens the file at a process, and takes the lock over there. The file may have another name by now.
+func (l *lockLease) move(ctx context.Context, process *process) *Error {
+	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
+	defer cancel()
+	former, file := l.openings[0], &opening{process: process}
+	var err error
+	file.OpenFileResponse, err = file.files(leaseCall).OpenFile(ctx, &blocktreev1.OpenFileRequest{
+		Path: l.path, Writes: l.kind == blocktreev1.LockKind_LOCK_KIND_EXCLUSIVE,
+		Known: &blocktreev1.KnownFile{FileId: former.GetInfo().GetFileId()}, Proof: former.Proof,
+	})
+	if err != nil {
+		return newError(err)
+	}
+	return l.takeOver(ctx, file)
+}
+
+// closeOpenings releases the locks of openings. Errors do not matter, because an opening expires by itself.
+func closeOpenings(openings []*opening) {
+	ctx, cancel := context.WithTimeout(context.Background(), leaseCallTimeout)
+	defer cancel()
+	var group sync.WaitGroup
+	for _, file := range openings {
+		group.Add(1)
+		go func(file *opening) {
+			defer group.Done()
+			_, _ = file.files(leaseCall).CloseFiles(ctx, &blocktreev1.CloseFilesRequest{OpenFiles: []string{file.OpenFile}})
+		}(file)
+	}
+	group.Wait()
+}
+
+// mayMeanProcessLoss reports whether another opening of the file may succeed.
+func mayMeanProcessLoss(err *Error) bool {
+	return err.isTransient() || err.isUndone() || err.Code == codes.DeadlineExceeded || err.Reason == reasonNoSuchActor
+}
+
+func newFencedError() *Error {
+	return &Error{Code: codes.FailedPrecondition, Reason: reasonFenced, Message: "the cluster has released it"}
+}
