@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import BlocktreeClient
 import Foundation
 import Glibc
 import Testing
+
+@testable import BlocktreeClient
 
 @Suite("Writing to a local file")
 struct ArrivingFileTests {
@@ -134,6 +135,16 @@ struct ArrivingFileTests {
       #expect(try self.text(file) == "second")
       #expect(try written.makeDirectory("\(directory)/d"))
       #expect(try !written.makeDirectory("\(directory)/d"))
+    }
+  }
+
+  @Test("A written file can be opened, although a starting child process still has its descriptor")
+  func leaseEnds() async throws {
+    try await withDirectory { directory in
+      let file = try LocalFile.open("\(directory)/file", O_WRONLY | O_CREAT, mode: 0o600)
+      defer { close(file) }
+      OpenBlockingLease.holding(file) {}
+      close(try LocalFile.open("\(directory)/file", O_RDONLY | O_NONBLOCK))
     }
   }
 

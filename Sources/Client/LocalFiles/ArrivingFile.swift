@@ -223,7 +223,12 @@ final class ArrivingFile: Sendable {
     let file = LocalFile.withPath(self.resolvedDestination) { open($0, O_WRONLY | O_CLOEXEC) }
     guard file >= 0 else { throw self.failure() }
     let present = LocalDescriptor(file, isOwned: true)
-    OpenBlockingLease.take(file)
+    try OpenBlockingLease.holding(file) { try self.copy(size, kept, into: file) }
+    guard present.close() == 0 else { throw self.failure() }
+    self.removeTemporaryFile()
+  }
+
+  private func copy(_ size: UInt64, _ kept: CopiedAttributes?, into file: Int32) throws {
     var status = stat()
     guard fstat(file, &status) == 0 else { throw self.failure() }
     // Check first that the disk has enough space, as far as it can tell.
@@ -249,8 +254,6 @@ final class ArrivingFile: Sendable {
       _ = fchmod(file, permissions)
       try LocalFile.setTimes(file, kept, self.requestedDestination)
     }
-    guard present.close() == 0 else { throw self.failure() }
-    self.removeTemporaryFile()
   }
 
   /// Closes a copy of the descriptor. Network disks may report only then that they are full, and the old file must
@@ -263,16 +266,19 @@ final class ArrivingFile: Sendable {
   private func failure() -> BlocktreeError { BlocktreeError.localFile(self.requestedDestination, errno) }
 }
 
-/// Makes other programs that open a file wait while it is written, with a kernel lease that ends when the descriptor is
-/// closed. Not possible if another program already has the file open.
-private enum OpenBlockingLease {
+/// Makes other programs that open a file wait while it is written, with a kernel lease. Not possible if another
+/// program already has the file open.
+enum OpenBlockingLease {
   // Constants from fcntl.h, which Swift does not import.
   private static let setLease: Int32 = 1024
   private static let setSignal: Int32 = 10
 
-  static func take(_ file: Int32) {
+  static func holding(_ file: Int32, _ body: () throws -> Void) rethrows {
     // The kernel sends a signal when a program waits. Use one that is ignored by default.
-    guard fcntl(file, self.setSignal, SIGURG) == 0 else { return }
+    guard fcntl(file, self.setSignal, SIGURG) == 0 else { return try body() }
     _ = fcntl(file, self.setLease, F_WRLCK)
+    // Closing would not end the lease while a starting child process has a copy of the descriptor.
+    defer { _ = fcntl(file, self.setLease, F_UNLCK) }
+    try body()
   }
 }
