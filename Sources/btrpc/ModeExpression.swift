@@ -24,6 +24,8 @@ package struct ModeExpression: ExpressibleByArgument, Hashable, Sendable {
     var hasSticky = false
     /// The class whose bits are copied: 4, 2 or 1; 0 for none.
     var copied: UInt16 = 0
+    /// The bits of a change such as `+110`.
+    var octal: UInt16?
   }
 
   private var absolute: FileMode?
@@ -50,12 +52,18 @@ package struct ModeExpression: ExpressibleByArgument, Hashable, Sendable {
       classes |= bits
       rest.removeFirst()
     }
+    let allowsOctal = classes == 0
     if classes == 0 { classes = 7 }
     var changes: [Change] = []
     while let first = rest.first {
       guard let action = Operator(rawValue: first) else { return nil }
       rest.removeFirst()
       var change = Change(classes: classes, action: action)
+      if allowsOctal, rest.first?.isNumber == true {
+        guard let bits = UInt16(rest, radix: 8), bits <= 0o7777 else { return nil }
+        change.octal = bits
+        rest = ""
+      }
       while let letter = rest.first, Operator(rawValue: letter) == nil {
         switch letter {
         case "r": change.permission |= 4
@@ -88,15 +96,18 @@ package struct ModeExpression: ExpressibleByArgument, Hashable, Sendable {
     var permission = change.permission
     if change.hasConditionalExecute, isDirectory || bits & 0o111 != 0 { permission |= 1 }
     if change.copied != 0 { permission |= bits >> self.bitOffset(ofClass: change.copied) & 7 }
-    var wanted: UInt16 = change.hasSticky ? 0o1000 : 0
-    var touched: UInt16 = change.hasSticky ? 0o1000 : 0
+    var wanted: UInt16 = change.octal ?? 0
+    var touched: UInt16 = 0
     for part in [4, 2, 1] as [UInt16] where change.classes & part != 0 {
       wanted |= permission << self.bitOffset(ofClass: part)
       touched |= 7 << self.bitOffset(ofClass: part)
-      let setID: UInt16 = part == 4 ? 0o4000 : part == 2 ? 0o2000 : 0
-      if change.hasSetID { wanted |= setID }
-      touched |= setID
+      // Set-user-id, set-group-id or sticky.
+      let special = part << 9
+      if part == 1 ? change.hasSticky : change.hasSetID { wanted |= special }
+      touched |= special
     }
+    // A directory keeps its set-id bits unless the change names them.
+    if isDirectory, change.octal == nil { touched &= ~0o6000 }
     return switch change.action {
     case .add: bits | wanted
     case .remove: bits & ~wanted

@@ -266,7 +266,9 @@ struct ModeExpressionTests {
       ("u=rw,g=r,o=", 0o777, false, 0o640), ("g=u", 0o740, false, 0o770), ("o+g-x", 0o750, false, 0o754),
       ("u+s", 0o755, false, 0o4755), ("g-s", 0o2755, false, 0o755), ("+t", 0o777, true, 0o1777),
       ("-w", 0o666, false, 0o444),
-      ("=", 0o777, false, 0),
+      ("=", 0o777, false, 0), ("u+t", 0o755, true, 0o755), ("o=", 0o1777, true, 0o770), ("g-t", 0o1777, true, 0o1777),
+      ("g=rx", 0o2775, true, 0o2755), ("g=rx", 0o2775, false, 0o755), ("+110", 0o644, false, 0o754),
+      ("=755", 0o2775, true, 0o755),
     ] as [(String, UInt16, Bool, UInt16)])
   func applied(expression: String, before: UInt16, isDirectory: Bool, after: UInt16) throws {
     let mode = try #require(ModeExpression(argument: expression))
@@ -275,7 +277,7 @@ struct ModeExpressionTests {
 
   @Test("Invalid mode expressions are refused")
   func refused() {
-    for argument in ["", "8", "77777", "u", "u+q", "x+r", "u+r,", "rw", "u~x"] {
+    for argument in ["", "8", "77777", "u", "u+q", "x+r", "u+r,", "rw", "u~x", "u+1", "+8", "+17777"] {
       #expect(ModeExpression(argument: argument) == nil, "\(argument)")
     }
   }

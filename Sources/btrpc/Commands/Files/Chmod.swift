@@ -11,6 +11,7 @@ package struct Chmod: ClientCommand {
     abstract: "Change the modes of files.",
     discussion: """
       A mode is octal, such as 0644, or a change, such as u=rw,g-w,o=,+X. Put -- before a mode that begins with a dash.
+      Modes work as in GNU chmod, but there is no umask, and an octal mode also clears the set-id bits of a directory.
 
       EXAMPLES:
         btrpc chmod 0600 /home/ann/diary.txt
