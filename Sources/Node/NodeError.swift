@@ -119,7 +119,7 @@ extension NodeError: CustomStringConvertible {
     case .tooOpen(let mode): Self.tooOpen(path, mode: mode).description
     case .foreignOwner: Self.foreignOwner(path).description
     case .notRegularFile: "\(path) is not a file"
-    case .malformed: "\(path) does not contain private keys"
+    case .malformed: "\(path) does not contain private keys; \(KeyFile.form)"
     case .system(_, let code): "\(path): \(String(cString: strerror(code)))"
     }
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Glibc
+internal import Trust
 
 /// Handles the private files and directories of a node. They are created with mode 0600 and 0700. `requirePrivate`
 /// refuses a directory that other users can access.
@@ -176,7 +177,7 @@ enum OwnerOnlyFiles {
     let file = path == "-" ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw errno == ENOENT ? .missing(path) : Self.systemError("open", path) }
     defer { close(file) }
-    guard let text = String(validating: try Self.readAll(file, path), as: UTF8.self) else {
+    guard let text = PastedText.decoded(try Self.readAll(file, path)) else {
       throw .malformed(path, why: "it is not UTF-8")
     }
     return text

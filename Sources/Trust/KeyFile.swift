@@ -21,6 +21,8 @@ package enum KeyFileError: Error, Hashable, Sendable {
 /// never with a wider mode that is narrowed later. A file with a wider mode or another owner is refused.
 package enum KeyFile {
   package static let byteCountMax = 16 * 1024
+  /// The expected content, for errors.
+  package static let form: String = "a key file is UTF-8 text with two blocks, each from a BEGIN line to an END line"
 
   /// Writes a new file. When this returns, the file and its name are durable.
   ///
@@ -59,7 +61,7 @@ package enum KeyFile {
     guard mode & ~0o600 == 0 else { throw .tooOpen(mode: mode) }
     guard status.st_size <= Self.byteCountMax else { throw .malformed }
     let bytes = try Self.readAll(file)
-    guard let text = String(validating: bytes, as: UTF8.self), let keys = try? PrincipalKeys(pemRepresentation: text)
+    guard let text = PastedText.decoded(bytes), let keys = try? PrincipalKeys(pemRepresentation: text)
     else { throw .malformed }
     return keys
   }

@@ -2,15 +2,35 @@
 
 /// Cleans up PEM blocks that people have copied through mails, forms and editors.
 package enum PastedText {
+  /// Decodes UTF-8, or UTF-16 with a byte order mark, which editors on Windows write. Nil for other bytes.
+  package static func decoded(_ bytes: [UInt8]) -> String? {
+    let isBigEndian = bytes.starts(with: [0xfe, 0xff])
+    guard isBigEndian || bytes.starts(with: [0xff, 0xfe]), bytes.count.isMultiple(of: 2) else {
+      return String(validating: bytes, as: UTF8.self)
+    }
+    let units = stride(from: 2, to: bytes.count, by: 2).map { UInt16(bytes[$0]) << 8 | UInt16(bytes[$0 + 1]) }
+    return String(validating: isBigEndian ? units : units.map(\.byteSwapped), as: UTF16.self)
+  }
+
   /// Removes what copying adds: spaces at both ends of lines, other line ends, empty lines, and a byte order mark.
+  /// Restores the lines of blocks that a form has joined into one line.
   package static func cleaned(_ text: String) -> String {
     let lines = text.unicodeScalars.split { $0.properties.isWhitespace && $0 != " " && $0 != "\t" && $0 != "\u{a0}" }
     return lines.map { line in
       var line = line
       while let first = line.first, Self.isPadding(first) { line.removeFirst() }
       while let last = line.last, Self.isPadding(last) { line.removeLast() }
-      return String(line)
+      return Self.restoringLineBreaks(String(line))
     }.filter { !$0.isEmpty }.joined(separator: "\n") + "\n"
+  }
+
+  private static func restoringLineBreaks(_ line: String) -> String {
+    guard line.hasPrefix("-----BEGIN "), line.hasSuffix("-----"), line.contains("-----END ") else { return line }
+    return line.split(separator: "-----").flatMap { (part: Substring) -> [String] in
+      if part.hasPrefix("BEGIN ") || part.hasPrefix("END ") { return ["-----\(part)-----"] }
+      let letters = Array(part).filter { !$0.isWhitespace }
+      return stride(from: 0, to: letters.count, by: 64).map { String(letters[$0...].prefix(64)) }
+    }.joined(separator: "\n")
   }
 
   private static func isPadding(_ scalar: Unicode.Scalar) -> Bool {
