@@ -87,7 +87,7 @@ struct Setup: AsyncParsableCommand {
   private func readTicket() throws -> InvitationTicket? {
     if self.new { return nil }
     // On standard input, other users of the machine cannot see the code.
-    if let code { return try Self.ticket(code == "-" ? readLine() ?? "" : code) }
+    if let code { return try Self.ticket(code == "-" ? BoundedInput.readLine(STDIN_FILENO) ?? "" : code) }
     guard isatty(STDIN_FILENO) == 1 else {
       throw ValidationError("Use --code or --new, as there is no terminal to ask for the code.")
     }
@@ -97,7 +97,7 @@ struct Setup: AsyncParsableCommand {
     }
     while true {
       Output.text("The code of an invitation, or Enter for a new domain: ")
-      guard let line = readLine() else { throw ExitCode.failure }
+      guard let line = try BoundedInput.readLine(STDIN_FILENO) else { throw ExitCode.failure }
       if line.allSatisfy(\.isWhitespace) { return nil }
       do { return try InvitationTicket(parsing: line) } catch { Output.line("\(error).") }
     }

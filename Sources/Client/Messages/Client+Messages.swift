@@ -418,7 +418,7 @@ extension Client {
   /// The maximum number of messages that a process lets a program handle at the same time.
   private static let messageHandlersMax = 256
 
-  private static let payloadByteCountMax = 1 << 20
+  package static let payloadByteCountMax = 1 << 20
 
   static func runHandler(
     _ message: FastMessage, at actor: String,

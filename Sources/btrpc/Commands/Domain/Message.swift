@@ -82,8 +82,15 @@ package struct MessageOptions: ParsableArguments {
   static let traceVariable = "TRACEPARENT"
 
   private func payload() throws -> MessagePayload {
+    let limit = Client.payloadByteCountMax
     let bytes =
-      self.text == "-" ? Array(try FileHandle.standardInput.readToEnd() ?? Data()) : LocalNameEncoding.bytes(self.text)
+      self.text == "-" ? try BoundedInput.readAll(STDIN_FILENO, limit: limit) : LocalNameEncoding.bytes(self.text)
+    guard let bytes else {
+      throw BlocktreeError(
+        code: .invalidArgument, reason: .tooLarge,
+        message: "the message is too large; the limit is \(limit >> 20) MiB",
+        metadata: ["field": "data", "limit": "\(limit)"])
+    }
     return MessagePayload(typeName: self.type, bytes: bytes)
   }
 }
@@ -297,14 +304,18 @@ private enum MessageCommandRunner {
       while let more = try? errors.fileHandleForReading.read(upToCount: 65_536), !more.isEmpty {}
       done.signal()
     }
-    let answer = try output.fileHandleForReading.readToEnd() ?? Data()
+    let answer = try BoundedInput.readAll(output.fileHandleForReading.fileDescriptor, limit: Client.payloadByteCountMax)
+    // The command may write forever, and ignore that its pipe is closed.
+    if answer == nil, process.isRunning { kill(process.processIdentifier, SIGKILL) }
+    try? output.fileHandleForReading.close()
     done.wait()
     process.waitUntilExit()
+    guard let answer else { throw MessageRefusal("the answer is too large") }
     guard process.terminationStatus == 0 else {
       let line = complaints.text.split(whereSeparator: \.isNewline).first.map(String.init)
       throw MessageRefusal(line ?? "the command failed with status \(process.terminationStatus)")
     }
-    return MessagePayload(bytes: Array(answer))
+    return MessagePayload(bytes: answer)
   }
 
   /// The beginning of the command's standard error output.

@@ -139,15 +139,10 @@ package struct IssueOptions: ParsableArguments {
   /// Reads a text file or standard input.
   static func read(_ path: String) async throws -> String {
     let bytes = try await LocalFile.onThread {
-      var bytes: [UInt8] = []
-      let descriptor = path == "-" ? 0 : try LocalFile.open(path, 0)
-      while true {
-        let part = try LocalFile.read(descriptor, count: 64 << 10)
-        bytes.append(contentsOf: part)
-        if part.isEmpty || bytes.count > 4 << 20 { return bytes }
-      }
+      try BoundedInput.readAll(path == "-" ? 0 : LocalFile.open(path, 0), limit: 4 << 20)
     }
-    guard let text = String(validating: bytes, as: UTF8.self) else {
+    guard let bytes else { throw CommandFailure("\(path): this is too large; the limit is 4 MiB") }
+    guard let text = PastedText.decoded(bytes) else {
       throw CommandFailure(
         "\(path): this is not a text file")
     }

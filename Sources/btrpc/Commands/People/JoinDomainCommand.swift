@@ -67,13 +67,13 @@ package struct JoinDomainCommand: AsyncParsableCommand {
 
   private func readTicket() throws -> InvitationTicket {
     // Read the code from standard input on request: other users of the machine can see arguments.
-    if let code { return try Self.ticket(code == "-" ? readLine() ?? "" : code) }
+    if let code { return try Self.ticket(code == "-" ? BoundedInput.readLine(STDIN_FILENO) ?? "" : code) }
     guard isatty(STDIN_FILENO) == 1 else {
       throw ValidationError("Use --code, as there is no terminal to ask for the code.")
     }
     while true {
       CommandOutput.writeError("The code that 'btrpc user invite' shows: ")
-      guard let line = readLine() else { throw ExitCode.failure }
+      guard let line = try BoundedInput.readLine(STDIN_FILENO) else { throw ExitCode.failure }
       do { return try InvitationTicket(parsing: line) } catch {
         CommandOutput.printError(Terminal.escaped("\(error)."))
       }
