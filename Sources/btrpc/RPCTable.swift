@@ -4,6 +4,7 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
+private import Synchronization
 
 /// A call of the schema, with JSON for requests and responses.
 package struct RPCMethod: Sendable {
@@ -27,20 +28,13 @@ package struct RPCMethod: Sendable {
     self.responseType = Response.protoMessageName
     self.takesStream = method.type == .clientStreaming || method.type == .bidirectionalStreaming
     self.answersStream = method.type == .serverStreaming || method.type == .bidirectionalStreaming
-    let name = Request.protoMessageName
     self.call = { client, next, answered in
+      let count = Atomic<Int>(0)
       try await client.call(
         method, Request.self, Response.self,
         next: {
           guard let text = try await next() else { return nil }
-          do {
-            return try Request(jsonString: text)
-          } catch JSONDecodingError.unknownField(let field) {
-            throw CommandFailure("\(name) has no field \"\(field)\"")
-          } catch {
-            let fault = JSONFault(in: Array(text.utf8))?.description ?? "a value does not fit its field"
-            throw CommandFailure("the JSON does not fit \(name): \(fault)")
-          }
+          return try JSONRequest<Request>.decode(text, number: count.add(1, ordering: .relaxed).newValue)
         },
         answered: { try await answered($0.jsonString()) })
     }

@@ -101,7 +101,8 @@ struct BackupPlanTests {
     try BackupPlans.change(directory) { $0.append(plan) }
     #expect(try BackupPlans.read(directory) == [plan])
     try "{}".write(toFile: "\(directory)/backups.json", atomically: true, encoding: .utf8)
-    #expect(throws: (any Error).self) { try BackupPlans.read(directory) }
+    let error = #expect(throws: (any Error).self) { try BackupPlans.read(directory) }
+    #expect(error.map { "\($0)" }?.contains("\"plans\" is missing") == true)
     #expect(throws: (any Error).self) { try BackupPlans.change(directory) { $0 = [] } }
     #expect(try String(contentsOfFile: "\(directory)/backups.json", encoding: .utf8) == "{}")
   }

@@ -14,21 +14,44 @@ package struct JSONFault: Error, Hashable, Sendable, CustomStringConvertible {
 
   package var description: String { "line \(self.line), column \(self.column): \(self.problem)" }
 
-  /// Finds the first error by RFC 8259; nil if there is none. A comma after the last element is accepted, because
-  /// Foundation accepts it, too.
-  package init?(in bytes: [UInt8]) {
+  /// Finds the first error by RFC 8259; nil if there is none. A byte order mark is accepted.
+  ///
+  /// - Parameter allowsLastComma: whether to accept a comma after the last element, as Foundation does.
+  package init?(in bytes: [UInt8], allowsLastComma: Bool = true) {
     var scanner = JSONScanner(bytes)
+    scanner.allowsLastComma = allowsLastComma
     do throws(JSONScanner.Fault) {
       try scanner.scan()
       return nil
     } catch {
-      let before = bytes.prefix(error.position)
+      let before = scanner.bytes.prefix(error.position)
       let line = before.lastIndex(of: UInt8(ascii: "\n")).map { before[before.index(after: $0)...] } ?? before
       self.line = before.count { $0 == UInt8(ascii: "\n") } + 1
       // Do not count continuation bytes of UTF-8 characters.
       self.column = line.count { $0 & 0xc0 != 0x80 } + 1
       self.problem = error.problem
     }
+  }
+
+  /// Finds the first value of a well-formed text that a decoder refuses, for decoders whose errors name no field. It
+  /// searches for the shortest refused beginning of the text.
+  ///
+  /// - Returns: a name such as `entries.2.path`; empty for the outermost value.
+  package static func refusedField(in bytes: [UInt8], isAccepted: ([UInt8]) -> Bool) -> String {
+    var (low, high, field) = (0, bytes.count, "")
+    while low < high {
+      let middle = (low + high) / 2
+      var scanner = JSONScanner(bytes)
+      if let beginning = scanner.beginning(throughValueFrom: middle) {
+        if isAccepted(beginning) {
+          low = middle + 1
+          continue
+        }
+        field = scanner.path.map(\.name).joined(separator: ".")
+      }
+      high = middle
+    }
+    return field
   }
 
   /// Why a decoder refused a text: the first syntax error, or else the missing or invalid value.
@@ -55,12 +78,29 @@ private struct JSONScanner {
     let problem: String
   }
 
-  private let bytes: [UInt8]
+  let bytes: [UInt8]
+  var allowsLastComma: Bool = true
+  /// The names and indices that lead to the current value, each with the bracket that ends its object or array.
+  private(set) var path: [(name: String, bracket: UInt8)] = []
+  /// Scanning stops before the first value that begins here or later.
+  private var stop: Int = .max
   private var position = 0
 
-  init(_ bytes: [UInt8]) { self.bytes = bytes }
+  init(_ bytes: [UInt8]) { self.bytes = Array(bytes.trimmingPrefix("\u{feff}".utf8)) }
+
+  /// Cuts a well-formed text after the first value that begins at `offset` or later, and closes all brackets. If that
+  /// value is an object or an array, it is left empty. Nil if there is no such value.
+  mutating func beginning(throughValueFrom offset: Int) -> [UInt8]? {
+    self.stop = offset
+    guard (try? self.scan()) == nil else { return nil }
+    self.stop = .max
+    let bracket = self.take("{") ? "}" : self.take("[") ? "]" : ""
+    if bracket.isEmpty { try? self.value(depth: 0) }
+    return Array(self.bytes[..<self.position]) + Array(bracket.utf8) + self.path.reversed().map(\.bracket)
+  }
 
   mutating func scan() throws(Fault) {
+    if self.bytes.prefix(8).contains(0) { throw self.fault("this is not UTF-8; save the text as UTF-8") }
     try self.value(depth: 0)
     self.skipSpace()
     if self.next != nil { throw self.fault("unexpected text after the end") }
@@ -85,6 +125,7 @@ private struct JSONScanner {
   private mutating func value(depth: Int) throws(Fault) {
     guard depth < JSONFault.depthMax else { throw self.fault("this is nested too deep") }
     self.skipSpace()
+    guard self.position < self.stop else { throw self.fault("scanning has stopped") }
     switch self.next {
     case UInt8(ascii: "{"): try self.object(depth: depth)
     case UInt8(ascii: "["): try self.array(depth: depth)
@@ -105,25 +146,36 @@ private struct JSONScanner {
       self.skipSpace()
       if self.take("}") { return }
       guard self.next == UInt8(ascii: "\"") else { throw self.fault("a name in double quotes belongs here") }
+      let start = self.position + 1
       try self.string()
+      self.path.append((String(decoding: self.bytes[start..<self.position - 1], as: UTF8.self), UInt8(ascii: "}")))
       self.skipSpace()
       guard self.take(":") else { throw self.fault("a colon belongs here") }
       try self.value(depth: depth + 1)
-      self.skipSpace()
-      if self.take("}") { return }
-      guard self.take(",") else { throw self.fault("a comma or } belongs here") }
+      try self.endElement(before: "}")
     }
   }
 
   private mutating func array(depth: Int) throws(Fault) {
     self.position += 1
-    while true {
+    for index in 0... {
       self.skipSpace()
       if self.take("]") { return }
+      self.path.append(("\(index)", UInt8(ascii: "]")))
       try self.value(depth: depth + 1)
-      self.skipSpace()
-      if self.take("]") { return }
-      guard self.take(",") else { throw self.fault("a comma or ] belongs here") }
+      try self.endElement(before: "]")
+    }
+  }
+
+  private mutating func endElement(before bracket: Unicode.Scalar) throws(Fault) {
+    self.path.removeLast()
+    self.skipSpace()
+    if self.next == UInt8(ascii: bracket) { return }
+    let comma = self.position
+    guard self.take(",") else { throw self.fault("a comma or \(bracket) belongs here") }
+    self.skipSpace()
+    if !self.allowsLastComma, self.next == UInt8(ascii: bracket) {
+      throw Fault(position: comma, problem: "remove the comma after the last element")
     }
   }
 

@@ -98,7 +98,9 @@ package enum BackupPlans {
       for index in plans.indices { plans[index].target = BackupTarget.upgradedText(plans[index].target) }
       return plans
     } catch {
-      throw CommandFailure("\(directory)/\(self.fileName) is damaged; remove it, and schedule the backups again")
+      throw CommandFailure(
+        "\(directory)/\(self.fileName) is damaged: \(JSONFault.explain(error, in: text.utf8)); "
+          + "correct it, or remove it and schedule the backups again")
     }
   }
 
