@@ -6,7 +6,6 @@ internal import FoundationEssentials
 package import Logging
 internal import Resolver
 package import Sectors
-internal import SystemPackage
 package import Transport
 package import Trust
 
@@ -59,6 +58,8 @@ package struct NodeConfiguration: Sendable {
   package var traces: TraceSettings?
   /// Why tracing is off although the environment names a collector for all programs.
   package var traceSettingsError: NodeError?
+  /// Settings without effect, for the log.
+  package let unknownSettings: [UnknownSetting]
 
   /// Settings from the command line, by name.
   package typealias Flags = [String: ConfigContent]
@@ -66,7 +67,12 @@ package struct NodeConfiguration: Sendable {
   package init(
     flags: Flags, environment: [String: String], file: String?, directory: NodeDirectory
   ) async throws(NodeError) {
-    let reader = try await Self.reader(flags: flags, environment: environment, file: file, directory: directory)
+    var files: [SettingsFile] = []
+    if let file { files.append(try await SettingsFile(file, hasState: false)) }
+    guard OwnerOnlyFiles.exists(directory.stateFile) else { throw .notANode(directory.path) }
+    files.append(try await SettingsFile(directory.stateFile, hasState: true))
+    self.unknownSettings = UnknownSetting.find(in: environment) + files.flatMap(\.unknownSettings)
+    let reader = Self.reader(flags: flags, environment: environment, files: files)
     guard let listen = try await Self.text("listen", reader) else {
       throw .malformed(directory.stateFile, why: "it has no address to listen on")
     }
@@ -146,34 +152,25 @@ package struct NodeConfiguration: Sendable {
 
   // MARK: Reading
 
-  private static func reader(
-    flags: Flags, environment: [String: String], file: String?, directory: NodeDirectory
-  ) async throws(NodeError) -> ConfigReader {
+  private static func reader(flags: Flags, environment: [String: String], files: [SettingsFile]) -> ConfigReader {
     var values: [AbsoluteConfigKey: ConfigValue] = [:]
     for (name, content) in flags {
       values[AbsoluteConfigKey(ConfigKey(name))] = ConfigValue(content, isSecret: false)
     }
-    var providers: [any ConfigProvider] = [
+    let providers: [any ConfigProvider] = [
       InMemoryProvider(name: "flags", values: values),
       EnvironmentVariablesProvider(environmentVariables: environment).prefixKeys(with: "blocktree"),
     ]
-    for path in [file, directory.stateFile].compactMap({ $0 }) {
-      do {
-        providers.append(try await FileProvider<JSONSnapshot>(filePath: FilePath(path)))
-      } catch {
-        guard OwnerOnlyFiles.exists(path) else {
-          throw path == directory.stateFile ? .notANode(directory.path) : .missing(path)
-        }
-        // For a file written by hand, the error should name the line. This throws if the file cannot be read.
-        let fault = JSONFault(in: try OwnerOnlyFiles.read(path))
-        throw .malformed(path, why: fault?.description ?? "it is not a JSON object of settings")
-      }
-    }
-    return ConfigReader(providers: providers)
+    return ConfigReader(providers: providers + files.map(\.provider))
+  }
+
+  private static func key(_ name: String) -> ConfigKey {
+    assert(UnknownSetting.knownNames.contains(name))
+    return ConfigKey(name)
   }
 
   static func text(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> String? {
-    do { return try await reader.fetchString(forKey: ConfigKey(name)) } catch {
+    do { return try await reader.fetchString(forKey: Self.key(name)) } catch {
       throw .setting(name, expected: "text")
     }
   }
@@ -181,9 +178,13 @@ package struct NodeConfiguration: Sendable {
   private static func number(
     _ name: String, _ reader: ConfigReader, in range: ClosedRange<Int>
   ) async throws(NodeError) -> Int? {
-    let number: Int?
-    do { number = try await reader.fetchInt(forKey: ConfigKey(name)) } catch {
-      throw .setting(name, expected: "a number")
+    var number: Int?
+    do { number = try await reader.fetchInt(forKey: Self.key(name)) } catch {
+      guard name.hasSuffix("Bytes") else { throw .setting(name, expected: "a number") }
+      guard let text = try? await Self.text(name, reader), let size = ByteSize.parse(text) else {
+        throw .setting(name, expected: ByteSize.form)
+      }
+      number = Int(clamping: size)
     }
     guard let number else { return nil }
     guard range.contains(number) else {
@@ -193,7 +194,7 @@ package struct NodeConfiguration: Sendable {
   }
 
   static func flag(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> Bool? {
-    do { return try await reader.fetchBool(forKey: ConfigKey(name)) } catch {
+    do { return try await reader.fetchBool(forKey: Self.key(name)) } catch {
       throw .setting(name, expected: "true or false")
     }
   }
@@ -209,7 +210,7 @@ package struct NodeConfiguration: Sendable {
 
   private static func addresses(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> [NetworkAddress]? {
     let texts: [String]?
-    do { texts = try await reader.fetchStringArray(forKey: ConfigKey(name)) } catch {
+    do { texts = try await reader.fetchStringArray(forKey: Self.key(name)) } catch {
       throw .setting(name, expected: "a list of \(NetworkAddress.form)")
     }
     guard let texts else { return nil }

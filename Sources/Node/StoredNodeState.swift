@@ -79,6 +79,9 @@ struct StoredNodeState: Codable, Hashable, Sendable {
     case claimedGeneration, completedRecovery
   }
 
+  /// Whether a member of the file belongs to the state, and is not a group of settings.
+  static func hasNoSettings(below name: String) -> Bool { CodingKeys(rawValue: name).map { $0 != .dns } ?? false }
+
   private struct VersionOnly: Decodable {
     var version: Int
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
+internal import BlocktreeClient
 internal import Node
 internal import Transport
 internal import Trust
@@ -45,7 +46,12 @@ struct Init: AsyncParsableCommand {
     help: "Refuse callers without a credential of the domain, until you run 'btrpc chmod o=rx /'.")
   var refusesAnonymousCallers = false
 
-  @Option(help: ArgumentHelp("Bytes in a sector: a power of two from 4096 to 65536.", valueName: "bytes"))
+  @Option(
+    help: ArgumentHelp("Bytes in a sector: a power of two from 4096 to 65536.", valueName: "bytes"),
+    transform: {
+      guard let size = ByteSize.parse($0) else { throw ValidationError("Use \(ByteSize.form).") }
+      return Int(clamping: size)
+    })
   var sectorSize = 4_096
 
   @Option(

@@ -63,7 +63,7 @@ struct Run: AsyncParsableCommand {
     name: .customLong("checkpoint-bytes"),
     help: ArgumentHelp(
       "Size of the store's log after which a checkpoint begins.", valueName: "bytes", visibility: .hidden))
-  var logBytesBeforeCheckpoint: Int?
+  var logBytesBeforeCheckpoint: String?
 
   func run() async throws {
     OpenFileLimit.raise()
@@ -74,6 +74,11 @@ struct Run: AsyncParsableCommand {
     }
     let logger = Logger(label: "btnode") { _ in
       LineLogHandler(level: configuration.logLevel, format: configuration.logFormat)
+    }
+    for setting in configuration.unknownSettings {
+      logger.warning(
+        "ignoring an unknown setting",
+        metadata: ["setting": "\(setting.name)", "nearest": "\(setting.nearest)", "source": "\(setting.source)"])
     }
     let manager = SystemdNotifier(
       environment: ProcessInfo.processInfo.environment, process: ProcessInfo.processInfo.processIdentifier)
@@ -109,7 +114,7 @@ struct Run: AsyncParsableCommand {
     if let logFormat { flags["log.format"] = .string(logFormat.rawValue) }
     if let grace { flags["shutdown.graceSeconds"] = .int(grace) }
     if let threads { flags["threads"] = .int(threads) }
-    if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = .int(logBytesBeforeCheckpoint) }
+    if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = .string(logBytesBeforeCheckpoint) }
     return flags
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import Trust
 
 /// The services that the user names for a new process.
@@ -29,21 +30,6 @@ package enum ServiceNames {
 
   /// Whether a name differs from a known one by few changes: one, or up to two in names of at least eight letters.
   private static func isMisspelt(_ name: String, for known: String) -> Bool {
-    name != known && self.distance(Array(name.utf8), Array(known.utf8)) <= (known.utf8.count < 8 ? 1 : 2)
-  }
-
-  /// The number of insertions, deletions and replacements between two names (Levenshtein).
-  private static func distance(_ first: [UInt8], _ second: [UInt8]) -> Int {
-    var row = Array(0...second.count)
-    for (index, byte) in first.enumerated() {
-      var diagonal = row[0]
-      row[0] = index + 1
-      for (column, other) in second.enumerated() {
-        let next = min(row[column] + 1, row[column + 1] + 1, diagonal + (byte == other ? 0 : 1))
-        diagonal = row[column + 1]
-        row[column + 1] = next
-      }
-    }
-    return row[second.count]
+    name != known && Spelling.distance(Array(name.utf8), Array(known.utf8)) <= (known.utf8.count < 8 ? 1 : 2)
   }
 }

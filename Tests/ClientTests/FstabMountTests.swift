@@ -67,7 +67,7 @@ struct FstabMountTests {
       #expect(throws: CommandFailure.self, "\(words)") { try FstabMount(words) }
     }
     for words in [["a", "/b"], ["/a", "/b", "-o", "cache=x"], ["/a", "/b", "-o", "timeout=0"]]
-      + ["0", "15", "-1", "1.5", "64M", "99999999999999999999"].map({ ["/a", "/b", "-o", "cache_size=\($0)"] })
+      + ["0", "15", "-1", "1.5", "64K", "99999999999999999999"].map({ ["/a", "/b", "-o", "cache_size=\($0)"] })
     {
       #expect(throws: (any Error).self, "\(words)") { try MountCommand.parse(FstabMount(words).arguments) }
     }

@@ -26,6 +26,9 @@ struct SettingsFileTests {
     let file = "\(scratch.path)/settings.json"
     let cases = [
       "{\n  \"threads\": 2\n  \"log\": {}\n}": "\(file): line 3, column 3: a comma or } belongs here",
+      #"{"advertise": ["a:1", 2]}"#: "\(file): \"advertise.1\" has an invalid value",
+      #"{"scrub": {"rateBytes": "fast"}}"#: "the setting scrub.rateBytes must be a size such as 4096, 64K or 1.5 GiB",
+      String(repeating: " ", count: 2 << 20): "\(file): it is too large",
       "[1]": "\(file): it is not a JSON object of settings",
       "{\"threads\": 100}": "the setting threads must be from 1 to 64",
       "{\"listen\": \"::1:7001\"}": "the setting listen must be HOST:PORT, with an IPv6 address in brackets",
@@ -42,6 +45,27 @@ struct SettingsFileTests {
       try await NodeConfiguration(flags: [:], environment: [:], file: missing, directory: directory)
     }
     #expect(error.map { "\($0)" } == "\(missing) is missing")
+  }
+
+  @Test("Unknown settings are reported with the nearest name, and the known ones apply")
+  func unknown() async throws {
+    let scratch = try Scratch()
+    let directory = NodeDirectory(scratch.path)
+    let file = "\(scratch.path)/settings.json"
+    try Data(#"{"version": 1, "listen": "127.0.0.1:1", "dns": {"server": ""}, "above": {"1": {"path": "/"}}}"#.utf8)
+      .write(to: URL(fileURLWithPath: directory.stateFile))
+    try Data(#"{"scrub": {"rate_bytes": 0, "rateBytes": "1.5K"}, "grace": 1, "log.level": "info"}"#.utf8)
+      .write(to: URL(fileURLWithPath: file))
+    let names = ["STORE_CHECKPOINT_BYTES", "LOGLEVEL", "PROFILE", "PATH", "LOCK_TOKEN", "SENDER", "SEED"]
+    let environment = Dictionary(uniqueKeysWithValues: names.map { ("BLOCKTREE_" + $0, "2M") })
+    let configuration = try await NodeConfiguration(
+      flags: [:], environment: environment, file: file, directory: directory)
+    #expect(
+      configuration.unknownSettings.map { "\($0.name) \($0.nearest)" } == [
+        "BLOCKTREE_LOGLEVEL BLOCKTREE_LOG_LEVEL", "grace shutdown.graceSeconds", "scrub.rate_bytes scrub.rateBytes",
+        "dns.server dns.servers",
+      ])
+    #expect(configuration.scrub.rate == 1_536 && configuration.checkpointBytes == 2 << 20)
   }
 
   @Test("An invalid node description is refused with the missing or wrong value")

@@ -32,8 +32,12 @@ package struct ClusterScrub: ClientCommand {
 
   @Option(
     name: .customLong("rate"),
-    help: ArgumentHelp("How fast, in MiB a second (default: as each process is set).", valueName: "rate"))
-  var mebibytesPerSecond: UInt64 = 0
+    help: ArgumentHelp(
+      "How fast, in MiB a second or as in 500K/s (default: as each process is set).", valueName: "rate"),
+    transform: {
+      try SizeArgument.parse($0.hasSuffix("/s") ? String($0.dropLast(2)) : $0, unit: 1 << 20, in: 0...1 << 40)
+    })
+  var bytesPerSecond: UInt64 = 0
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -43,12 +47,6 @@ package struct ClusterScrub: ClientCommand {
   private static let silenceTimeout = Duration.seconds(300)
 
   package init() {}
-
-  package func validate() throws {
-    guard self.mebibytesPerSecond <= 1 << 20 else {
-      throw ValidationError("The rate is a number of MiB, at most 1048576.")
-    }
-  }
 
   package func run(_ client: Client) async throws {
     let cluster = try await self.scope.cluster(client)
@@ -81,7 +79,7 @@ package struct ClusterScrub: ClientCommand {
 
   private func beginScrub(_ member: Blocktree_V1_ClusterMember, _ cluster: ClusterClient) async -> ScrubResult {
     do {
-      let pass = try await cluster.beginScrub(of: member, rate: self.mebibytesPerSecond << 20)
+      let pass = try await cluster.beginScrub(of: member, rate: self.bytesPerSecond)
       return ScrubResult(process: member.process, pass: pass)
     } catch {
       return ScrubResult(process: member.process, problem: (error as? BlocktreeError)?.message ?? "\(error)")

@@ -20,10 +20,10 @@ package struct Cat: ClientCommand {
 
   @OptionGroup package var options: GlobalOptions
 
-  @Option(help: "Begin at this byte.")
+  @Option(help: "Begin at this byte, such as 4096 or 1M.", transform: { try SizeArgument.parse($0) })
   var offset: UInt64 = 0
 
-  @Option(help: "Print at most this many bytes.")
+  @Option(help: "Print at most this many bytes.", transform: { try SizeArgument.parse($0) })
   var count: UInt64?
 
   @Flag(name: .customLong("sealed"), help: "Decrypt here, with your own key.")

@@ -49,7 +49,7 @@ package struct QuotaSet: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var target: RemotePath
 
-  @Argument(help: "A number of bytes, or one with K, M, G, T or P, such as 50G; or off.", transform: SpaceSize.parse)
+  @Argument(help: "A size, such as 50G or 1.5TiB; or off.", transform: SpaceSize.parse)
   var size: SpaceSize
 
   package init() {}
@@ -216,19 +216,7 @@ package struct SpaceSize: Hashable, Sendable {
   /// Nil for `off`.
   package let byteCount: UInt64?
 
-  private static let units: [Character: UInt64] = [
-    "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40, "P": 1 << 50,
-  ]
-
   package static func parse(_ text: String) throws -> SpaceSize {
-    if text == "off" { return SpaceSize(byteCount: nil) }
-    let unit = text.last.flatMap { Self.units[$0] }
-    guard text.first != "+", let number = UInt64(unit == nil ? text[...] : text.dropLast()), number > 0,
-      case let (size, hasOverflown) = number.multipliedReportingOverflow(by: unit ?? 1), !hasOverflown,
-      size <= UInt64(Int64.max)
-    else {
-      throw ValidationError("A size is a number of bytes, or a whole number with K, M, G, T or P, such as 50G; or off.")
-    }
-    return SpaceSize(byteCount: size)
+    SpaceSize(byteCount: text == "off" ? nil : try SizeArgument.parse(text, in: 1...UInt64(Int64.max)))
   }
 }

@@ -9,7 +9,7 @@ internal import Trust
 /// The copies that `btrpc mount --keep` makes of a directory's files on this machine, for one principal.
 struct KeptFiles: Sendable {
   static let defaultSizeLimitGibibytes = 50
-  static let allowedGibibytes = 1...(1 << 20)
+  static let allowedByteCounts: ClosedRange<UInt64> = (1 << 20)...(1 << 50)
 
   /// How long to wait for the process of a folder that was unmounted. Without a connection, closing its files takes
   /// long.
@@ -34,7 +34,7 @@ struct KeptFiles: Sendable {
   }
 
   /// Opens the copies for a mount, or creates an empty store for them.
-  func open(gibibytes: Int, at mountFolder: MountFolder) async throws -> OfflineCopy {
+  func open(byteCountMax: UInt64, at mountFolder: MountFolder) async throws -> OfflineCopy {
     let parent = "\(MountFolder.stateDirectory)/kept"
     do {
       try FileManager.default.createDirectory(atPath: parent, withIntermediateDirectories: true)
@@ -44,7 +44,7 @@ struct KeptFiles: Sendable {
     let store = try await self.waitingForLock {
       try OfflineStore(
         self.directory, keys: self.keys, context: self.context,
-        space: OfflineSpace(byteCountMax: UInt64(gibibytes) << 30), mountPoint: mountFolder.path)
+        space: OfflineSpace(byteCountMax: byteCountMax), mountPoint: mountFolder.path)
     }
     return OfflineCopy(store, of: self.root)
   }

@@ -16,8 +16,8 @@ package struct MountCommand: AsyncParsableCommand {
     commandName: "mount",
     abstract: "Mount a directory of the domain as a folder that every program can use.",
     usage: """
-      btrpc mount [--read-only] [--sealed] [--async] [--allow-other] [--cache <seconds>] [--cache-size <mebibytes>]
-                  [--keep [--keep-size <gibibytes>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
+      btrpc mount [--read-only] [--sealed] [--async] [--allow-other] [--cache <seconds>] [--cache-size <size>]
+                  [--keep [--keep-size <size>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
                   [--local-users [--suid] [--dev]] <path> <folder>
       btrpc mount --forget <path>
       btrpc mount --list
@@ -106,9 +106,10 @@ package struct MountCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "With --keep: use at most this much of the disk (default: \(KeptFiles.defaultSizeLimitGibibytes)).",
-      valueName: "gibibytes"))
-  var keepSize: Int?
+      "With --keep: use at most this much of the disk, in GiB or as in 500M (default: \(KeptFiles.defaultSizeLimitGibibytes)).",
+      valueName: "size"),
+    transform: { try SizeArgument.parse($0, unit: 1 << 30, in: KeptFiles.allowedByteCounts) })
+  var keepSize: UInt64?
 
   @Option(
     name: .customLong("forget"),
@@ -133,7 +134,9 @@ package struct MountCommand: AsyncParsableCommand {
   var cacheSeconds = 0.0
 
   @Option(
-    help: ArgumentHelp("Hold at most this many MiB of file data and names in memory.", valueName: "mebibytes"))
+    help: ArgumentHelp(
+      "Hold at most this much file data and names in memory, in MiB or as in 1.5G.", valueName: "size"),
+    transform: { Int(try SizeArgument.parse($0, unit: 1 << 20) >> 20) })
   var cacheSize = MemoryCacheSize.standardMebibytes
 
   @Option(
@@ -197,15 +200,9 @@ package struct MountCommand: AsyncParsableCommand {
     }
     guard MemoryCacheSize.allowedMebibytes.contains(self.cacheSize) else {
       let range = MemoryCacheSize.allowedMebibytes
-      throw ValidationError("--cache-size takes \(range.lowerBound) to \(range.upperBound), a number of MiB.")
+      throw ValidationError("--cache-size takes \(range.lowerBound) to \(range.upperBound) MiB.")
     }
-    if let keepSize {
-      guard self.keepsFiles else { throw ValidationError("--keep-size needs --keep.") }
-      guard KeptFiles.allowedGibibytes.contains(keepSize) else {
-        let range = KeptFiles.allowedGibibytes
-        throw ValidationError("--keep-size takes \(range.lowerBound) to \(range.upperBound), a number of GiB.")
-      }
-    }
+    if self.keepSize != nil, !self.keepsFiles { throw ValidationError("--keep-size needs --keep.") }
     if self.keepsFiles, self.decryptsLocally || self.storesLocalOwners {
       throw ValidationError("--keep cannot be used with --sealed or --local-users.")
     }
@@ -267,7 +264,7 @@ package struct MountCommand: AsyncParsableCommand {
     let kept =
       self.keepsFiles
       ? try await KeptFiles(path, in: profile).open(
-        gibibytes: self.keepSize ?? KeptFiles.defaultSizeLimitGibibytes, at: mountFolder) : nil
+        byteCountMax: self.keepSize ?? UInt64(KeptFiles.defaultSizeLimitGibibytes) << 30, at: mountFolder) : nil
     // Test the connection first, so that the user learns at once if no process can be reached.
     try await withClient(profile, configuration: configuration) { client in
       try await withErrorPath(path.text) {
