@@ -18,8 +18,6 @@ import (
 const (
 	// concurrency is how many calls a service works on at a time.
 	concurrency = 16
-	// waitingCountMax is how many messages that want no answer wait here. More wait at the process.
-	waitingCountMax = 256
 	// answerByteCountMax is how long an answer may be.
 	answerByteCountMax = 1 << 20
 	// refusalByteCountMax is how much of a refusal the caller gets.
@@ -109,11 +107,13 @@ func serveAt(ctx context.Context, process *process, service string, handle Handl
 	hosting := &hosting{handle: handle, stream: stream}
 	registration := &blocktreev1.Registration{Services: []string{service}, Concurrency: concurrency, Confirms: true}
 	hosting.send(&blocktreev1.AttachRequest{Request: &blocktreev1.AttachRequest_Registration{Registration: registration}})
-	if _, err := stream.Recv(); err != nil {
+	first, err := stream.Recv()
+	if err != nil {
 		return false, err
 	}
 	var handlers sync.WaitGroup
 	told := make(chan *blocktreev1.Message, waitingCountMax)
+	mailbox := &mailbox{messages: told, canRefuse: first.GetRegistered().GetTakesConfirmations()}
 	handlers.Add(1)
 	go func() {
 		defer handlers.Done()
@@ -140,8 +140,7 @@ func serveAt(ctx context.Context, process *process, service string, handle Handl
 			continue
 		}
 		if message.Call == 0 {
-			told <- message
-			received := &blocktreev1.Replies{Received: 1}
+			received := mailbox.add(message)
 			hosting.send(&blocktreev1.AttachRequest{Request: &blocktreev1.AttachRequest_Replies{Replies: received}})
 			continue
 		}
