@@ -41,7 +41,8 @@ package struct FstabMount: Sendable {
     "sync": "sync has no effect: data is stored when a program closes the file or calls fsync"
   ]
 
-  package init(_ words: [String]) throws(CommandFailure) {
+  /// - Parameter withheld: finds the options for a folder that mount(8) does not pass on.
+  package init(_ words: [String], withheld: (_ folder: String) -> [String] = { _ in [] }) throws(CommandFailure) {
     var (places, options, isSloppy) = ([String](), [String](), false)
     var rest = words[...]
     while let word = rest.popFirst() {
@@ -65,6 +66,8 @@ package struct FstabMount: Sendable {
       }
     }
     guard places.count == 2 else { throw Self.usage }
+    // Put them first: mount(8) passes `nosuid` and `nodev` only if these apply.
+    if options.contains("local_users") { options = withheld(places[1]) + options }
     var isReadOnly = false
     // Of `suid` and `nosuid`, the last one counts, and likewise for `dev`. Without `local_users`, both have no effect.
     var (keepsUsers, obeysSetID, hasDevices) = (false, false, false)
@@ -119,7 +122,7 @@ package struct FstabMount: Sendable {
   }
 
   /// Splits at commas, except those between quotation marks, like mount(8).
-  private static func splitAtUnquotedCommas(_ text: String) -> [String] {
+  static func splitAtUnquotedCommas(_ text: String) -> [String] {
     var options = [String.UnicodeScalarView()]
     var isQuoted = false
     for scalar in text.unicodeScalars {
@@ -148,7 +151,7 @@ package struct FstabMount: Sendable {
   /// - Returns: the exit status that mount(8) expects: 0 for success, 1 for wrong usage, 32 if nothing was mounted.
   static func run(_ words: [String]) async -> Int32 {
     do {
-      let mount = try FstabMount(words)
+      let mount = try FstabMount(words, withheld: WithheldMountOptions.find)
       if let namespace = mount.mountNamespace { try TargetMountNamespace.restartInNamespace(namespace) }
       var command = try MountCommand.parse(mount.arguments)
       if !BackgroundMount.isBackgroundProcess {
