@@ -129,7 +129,12 @@ struct OpenFilesTests {
       }
       let own = try await process.files.open(path("/file"), writes: false, for: ann).address
       _ = try await process.files.reader(own, for: ann)
-      // Read permission allows only shared locks.
+      // Read permission allows only shared locks, except on the byte of flock(2).
+      let flock: UInt64 = 1 << 63
+      _ = try await process.files.lock(own, .exclusive, flock..<flock + 1, within: .zero, for: ann)
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await process.files.lock(own, .exclusive, 0..<flock + 1, within: .zero, for: ann)
+      }
       _ = try await process.files.lock(own, .shared, 0..<1, within: .zero, for: ann)
       await #expect(throws: FilesystemError.permissionDenied) {
         try await process.files.lock(own, .exclusive, 0..<1, within: .zero, for: ann)

@@ -107,7 +107,9 @@ struct OpenFileActor: AsyncActorBehaviour {
     try self.requireOpen()
     var wereLost = false
     if let kind = lock.kind {
-      guard self.file.permitted.contains(kind == .shared ? .read : .write) else { throw .permissionDenied }
+      guard lock.isFlock || self.file.permitted.contains(kind == .shared ? .read : .write) else {
+        throw .permissionDenied
+      }
       // Locks that were revoked because the caller lost its permissions must not come back.
       if lock.formerHolder != nil, try await self.filesystem.callerLostAllAccess(self.file) { throw .permissionDenied }
       _ = try self.file.heldLock(at: self.now())
@@ -173,6 +175,11 @@ struct OpenFileActor: AsyncActorBehaviour {
     }
     await self.filesystem.releaseHandle(of: self.file)
   }
+}
+
+extension OpenFileLockRequest {
+  /// Whether the range is the byte of flock(2), which every opening may lock in both ways, as on a disk.
+  fileprivate var isFlock: Bool { self.range.lowerBound == 1 << 63 && self.range.upperBound == 1 << 63 + 1 }
 }
 
 extension Filesystem {
