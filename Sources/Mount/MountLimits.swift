@@ -23,6 +23,8 @@ package enum MountLimits {
   static let formerContentKeptTime = Duration.seconds(60)
   /// How long one operation may keep opening its file again while one process after another is lost.
   package static let reopeningTimeout = Duration.seconds(30)
+  /// The pauses between attempts to get a `flock` that another mount may be releasing.
+  static let flockRetryPauses: [Duration] = [2, 8, 30, 60, 150].map { .milliseconds($0) }
   /// Maximum number of names that are remembered for one file.
   package static let knownNamesPerFileMax = 8
   /// Maximum number of names that are listed for one directory.

@@ -7,6 +7,22 @@ private import Synchronization
 internal import Trust
 
 extension MountedTree {
+  /// Handles `stat` and `fstat`.
+  func attributes(of node: FUSENode) async throws -> FUSEReply {
+    let hadName = self.state.withLock { $0.nodes.entryName(of: node) != nil }
+    do {
+      let (info, asked) = try await self.infoUsingCache(at: node)
+      await self.notifyKernelOfChanges(in: info, of: node)
+      return try await self.reply(info, node, asked: asked)
+    } catch let failure as MountErrno where failure.errorNumber == ESTALE {
+      // The kernel repeats `stat` with a new lookup, which may find another directory. It does not repeat `fstat`.
+      guard !hadName || self.state.withLock({ $0.directoryNodes.values.contains(node) }),
+        let attributes = try await self.attributesIfRemoved(ofMissingDirectory: node)
+      else { throw failure }
+      return .attributes(attributes, validFor: .zero)
+    }
+  }
+
   /// Describes the present state of a file, even if it was renamed or has no name.
   func describe(_ node: FUSENode) async throws -> FileInfo {
     await self.waitForWrites(node)
@@ -71,6 +87,10 @@ extension MountedTree {
 
   private func isOpen(_ node: FUSENode) -> Bool { self.state.withLock { $0.files.knownState(node) } != nil }
 
+  private func isOpen(_ node: FUSENode, inProcessOf thread: UInt32) -> Bool {
+    self.state.withLock { $0.files.all(of: node) }.contains { $0.isOpenedByProcess(of: thread) }
+  }
+
   func attributesForReply(_ info: FileInfo, linkTarget: [UInt8]? = nil) -> FUSEAttributes {
     self.state.withLock { state in
       state.accessListCache.recordInfo(info)
@@ -113,17 +133,37 @@ extension MountedTree {
     let notifications = self.state.withLock { state in
       // Do this before the kernel drops its pages, or it may read the former contents again.
       state.files.recordInfo(info, of: node)
-      let notifications = state.files.requiredNotifications(
-        of: node, in: info, hasPages: state.nodes.hasPages(of: node))
-      if notifications.contains(.contents) { state.nodes.recordDroppedPages(node) }
-      return notifications
+      return state.files.requiredNotifications(of: node, in: info, hasPages: state.nodes.hasPages(of: node))
     }
     if notifications.isEmpty { return }
-    if notifications.contains(.contents) { await self.notifyKernel(.contents(node, offset: 0, byteCount: 0)) }
+    if notifications.contains(.contents) { await self.dropKernelPages(of: node) }
     // A program on this machine may have truncated the file since.
     let size = self.state.withLock { $0.files.latestInfo(node)?.size } ?? info.size
     if notifications.contains(.size), size > 0 { await self.notifyKernel(.size(node, size)) }
     self.state.withLock { $0.files.recordNotification(info, of: node) }
+  }
+
+  /// Returns when the kernel has dropped its cached contents of a file.
+  func dropKernelPages(of node: FUSENode) async {
+    let drop = self.state.withLock { $0.nodes.recordDroppedPages(node) }
+    await self.notifyKernel(.contents(node, offset: 0, byteCount: 0))
+    self.state.withLock { $0.nodes.recordCompletedDrop(drop, of: node) }
+  }
+
+  /// Tells the kernel the size of an open file if it may have a smaller one; see ``KernelFileSize``.
+  func notifyKernelOfGrowth(of node: FUSENode) async {
+    let (info, known) = self.state.withLock { ($0.files.latestInfo(node), $0.nodes[kernelSizeOf: node]) }
+    guard let info, info.size > known.minimum else { return }
+    // Programs would read the zeros after the former end in its page.
+    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: info.version) }) {
+      await self.dropKernelPages(of: node)
+    }
+    // A program on this machine may truncate the file during each notification.
+    guard let size = self.state.withLock({ $0.files.latestInfo(node)?.size }), size > 0 else { return }
+    await self.notifyKernel(.size(node, size))
+    self.state.withLock { state in
+      if state.files.latestInfo(node)?.size == size { state.nodes[kernelSizeOf: node].recordGrowth(to: size) }
+    }
   }
 
   /// - Parameter asked: the moment before the description was requested.
@@ -138,8 +178,10 @@ extension MountedTree {
   }
 
   /// Handles `chmod`, `chown`, `truncate` and `utimensat`.
-  func changeAttributes(_ node: FUSENode, _ change: FUSEAttributeChange) async throws -> FUSEReply {
-    if let bufferedReply = await self.bufferAttributeChange(change, of: node) { return bufferedReply }
+  func changeAttributes(_ node: FUSENode, _ change: FUSEAttributeChange, by thread: UInt32) async throws -> FUSEReply {
+    if self.isOpen(node, inProcessOf: thread), let bufferedReply = await self.bufferAttributeChange(change, of: node) {
+      return bufferedReply
+    }
     await self.waitForWrites(node)
     let asked = ContinuousClock.now
     // Programs that have the file open must be able to continue, even if the new mode forbids it.
@@ -172,7 +214,9 @@ extension MountedTree {
       let present = if let info { info } else { try await self.describe(node) }
       changes.group = present.changes(toMode: mode).group
     }
-    if changes != AttributeChanges() { info = try await self.setAttributes(node, changes) }
+    if changes != AttributeChanges() {
+      info = try await self.setAttributes(node, changes, by: change.handle == nil ? thread : nil)
+    }
     if change.clearsSetID, change.mode == nil, !changes.clearsSetID {
       let present = if let info { info } else { try await self.describe(node) }
       info = try await self.clearSetID(node, present)
@@ -195,10 +239,10 @@ extension MountedTree {
     }
   }
 
-  func setAttributes(_ node: FUSENode, _ changes: AttributeChanges) async throws -> FileInfo {
+  func setAttributes(_ node: FUSENode, _ changes: AttributeChanges, by thread: UInt32? = nil) async throws -> FileInfo {
     let change = OpenFileChange()
     do {
-      return try await self.use(node) { file in
+      return try await self.use(node, by: thread) { file in
         try await file.setAttributes(changes, as: change)
       } atPath: { path in
         try await self.tree.setAttributes(path, changes)
@@ -211,16 +255,34 @@ extension MountedTree {
 
   /// Performs an operation on a file: through an open file if possible, because that is the right one even after a
   /// rename, and otherwise by path.
+  ///
+  /// - Parameter thread: the caller, if it may have named a path; nil if the rights of any opening apply.
   func use<Result>(
-    _ node: FUSENode, _ body: (Tree.File) async throws -> Result, atPath: (PathAndFileID) async throws -> Result
+    _ node: FUSENode, by thread: UInt32?, _ body: (Tree.File) async throws -> Result,
+    atPath: (PathAndFileID) async throws -> Result
   ) async throws -> Result {
     let openings = self.state.withLock { $0.files.all(of: node) }
     if let file = openings.first(where: \.file.isOpenInDomain)?.file {
+      if let thread, self.needsPresentPermission(thread, for: node) {
+        do { return try await atPath(try self.path(of: node)) } catch
+          where [ENOENT, ENOTDIR, ESTALE].contains(MountErrno(error).errorNumber)
+        {
+          // The file has lost its name, so the caller uses a descriptor.
+        }
+      }
       do { return try await file.use(body) } catch let error as BlocktreeError where error.requiresPath {
         // The process runs an earlier release, which needs a path for this operation. Use the path below.
       }
     }
     return try await atPath(try self.path(of: node))
+  }
+
+  /// Whether a caller must not get the rights from when a file was opened. The kernel does not tell whether it has used
+  /// a path or a descriptor. The program that opened an own file keeps them, for `cp -a` of a read-only file.
+  private func needsPresentPermission(_ thread: UInt32, for node: FUSENode) -> Bool {
+    let (place, info) = self.state.withLock { ($0.nodes.entryName(of: node), $0.files.latestInfo(node)) }
+    guard place != nil, let info else { return false }
+    return !self.options.ownership.isOwnedByProfile(info) || !self.isOpen(node, inProcessOf: thread)
   }
 
   private func truncate(_ node: FUSENode, _ handle: FUSEHandle?, to size: UInt64) async throws -> FileInfo {

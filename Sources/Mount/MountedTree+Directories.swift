@@ -7,12 +7,36 @@ private import Synchronization
 internal import Trust
 
 extension MountedTree {
-  func openDirectory(_ node: FUSENode) async throws -> FUSEReply {
+  func openDirectory(_ node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
     // List the directory now, so that opening it fails without permission. Most directories fit into one page.
-    let names = try await self.startListing(of: node)
+    let names: OpenDirectoryListing
+    do { names = try await self.startListing(of: node) } catch let error as BlocktreeError
+      where error.reason == .notFound && thread != 0
+    {
+      // After a new lookup, only a program that is inside the directory reaches it again.
+      if self.state.withLock({ $0.openRetries.canRetry(thread) }) { throw MountErrno(ESTALE) }
+      guard try await self.attributesIfRemoved(ofMissingDirectory: node) != nil else { throw error }
+      names = OpenDirectoryListing([])
+    }
     let handle = self.state.withLock { $0.nextHandle() }
+    self.state.withLock { $0.directoryNodes[handle] = node }
     self.storeListing(names, handle, isNew: true)
     return .opened(FUSEOpenReply(handle))
+  }
+
+  /// The attributes of a directory that the domain no longer finds. Nil if it must not look empty, because its files
+  /// may still exist: a sealed tree loses renamed directories, and a directory that is taken back gets another id.
+  func attributesIfRemoved(ofMissingDirectory node: FUSENode) async throws -> FUSEAttributes? {
+    let (id, last) = self.state.withLock { ($0.nodes.file(node), $0.nodes.lastAttributes(ofDirectory: node)) }
+    guard !self.options.decryptsLocally, var attributes = last else { return nil }
+    do {
+      let successor = try await self.tree.describe(PathAndFileID(try self.path(of: node).path))
+      guard successor.id.generation == id?.generation else { return nil }
+    } catch let error as BlocktreeError where [.notFound, .notDirectory].contains(error.reason) {
+      // No other file has its path.
+    }
+    (attributes.linkCount, attributes.size, attributes.blockCount) = (0, 0, 0)
+    return attributes
   }
 
   /// Stores the listing of an open directory, replacing the previous one; nil when it is closed.

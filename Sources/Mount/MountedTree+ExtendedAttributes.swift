@@ -7,16 +7,16 @@ private import Synchronization
 internal import Trust
 
 extension MountedTree {
-  func extendedAttribute(_ name: [UInt8], of node: FUSENode) async throws -> FUSEReply {
+  func extendedAttribute(_ name: [UInt8], of node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
     let name = try Self.domainAttributeName(name)
-    guard let value = try await self.extendedAttributes(of: node)[name] else { throw MountErrno(ENODATA) }
+    guard let value = try await self.extendedAttributes(of: node, by: thread)[name] else { throw MountErrno(ENODATA) }
     return .bytes(value)
   }
 
-  func extendedAttributeNames(of node: FUSENode) async throws -> FUSEReply {
+  func extendedAttributeNames(of node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
     do {
       // Processes of earlier releases also return attributes with other prefixes.
-      let names = try await self.extendedAttributes(of: node).keys.filter { $0.hasPrefix("user.") }.sorted()
+      let names = try await self.extendedAttributes(of: node, by: thread).keys.filter { $0.hasPrefix("user.") }.sorted()
       return .bytes(names.flatMap { LocalNameEncoding.bytes($0) + [0] })
     } catch let error as BlocktreeError where error.reason == .wrongType {
       // Symbolic links have no extended attributes.
@@ -25,12 +25,12 @@ extension MountedTree {
   }
 
   func changeExtendedAttribute(
-    _ name: [UInt8], of node: FUSENode, _ change: ExtendedAttributeChange
+    _ name: [UInt8], of node: FUSENode, _ change: ExtendedAttributeChange, by thread: UInt32
   ) async throws -> FUSEReply {
     let name = try Self.domainAttributeName(name)
     let once = OpenFileChange()
     do {
-      _ = try await self.accessRetryingByPath(of: node) { file in
+      _ = try await self.accessRetryingByPath(of: node, by: thread) { file in
         try await file.changeExtendedAttribute(name, change, as: once)
       } atPath: { path in
         try await self.tree.changeExtendedAttribute(name, of: path, change)
@@ -41,8 +41,8 @@ extension MountedTree {
     }
   }
 
-  private func extendedAttributes(of node: FUSENode) async throws -> [String: [UInt8]] {
-    try await self.accessRetryingByPath(of: node) { file in
+  private func extendedAttributes(of node: FUSENode, by thread: UInt32) async throws -> [String: [UInt8]] {
+    try await self.accessRetryingByPath(of: node, by: thread) { file in
       try await file.extendedAttributes()
     } atPath: { path in
       try await self.tree.extendedAttributes(path)
@@ -50,10 +50,11 @@ extension MountedTree {
   }
 
   private func accessRetryingByPath<Result>(
-    of node: FUSENode, _ body: (Tree.File) async throws -> Result, atPath: (PathAndFileID) async throws -> Result
+    of node: FUSENode, by thread: UInt32, _ body: (Tree.File) async throws -> Result,
+    atPath: (PathAndFileID) async throws -> Result
   ) async throws -> Result {
     do {
-      return try await self.use(node, body, atPath: atPath)
+      return try await self.use(node, by: thread, body, atPath: atPath)
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
       // An open file has the permissions from when it was opened. Its path may permit more now.
       guard self.state.withLock({ $0.nodes.entryName(of: node) }) != nil else { throw error }

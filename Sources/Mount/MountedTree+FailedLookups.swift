@@ -27,13 +27,14 @@ extension MountedTree {
     return self.state.withLock { state in
       guard let (node, mode, byteCount) = state.nodes.registerRepeatedLookup(at: place) else { return nil }
       state.deferredLookupErrors.recordFailure(node, number, by: request.callingThreadID, at: .now)
+      let size = state.files.latestInfo(node)?.size ?? byteCount
+      state.nodes[kernelSizeOf: node].recordAnswer(size)
       let time = FUSETime(seconds: 0, nanoseconds: 0)
       return FUSEEntry(
         node: node,
         attributes: FUSEAttributes(
           inode: state.nodes.file(node)?.inodeNumber ?? 0, mode: mode, linkCount: 1, uid: self.options.ownership.uid,
-          gid: self.options.ownership.gid, size: state.files.latestInfo(node)?.size ?? byteCount, accessed: time,
-          modified: time, changed: time))
+          gid: self.options.ownership.gid, size: size, accessed: time, modified: time, changed: time))
     }
   }
 }

@@ -40,13 +40,32 @@ extension MountedTree {
     }
   }
 
-  func open(_ node: FUSENode, flags: Int32) async throws -> FUSEReply {
+  func open(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEReply {
     do {
-      return .opened(try await self.opened(node, flags: flags))
+      let opened = try await self.opened(node, flags: flags)
+      if flags & O_ACCMODE != O_WRONLY, flags & O_TRUNC == 0 {
+        try self.refuseOnceIfShrunk(node, opened.handle, by: thread)
+        await self.notifyKernelOfGrowth(of: node)
+      }
+      return .opened(opened)
     } catch let error as BlocktreeError where error.reason == .notFound {
       // Report the same error as if another file had the name, which can happen at any moment.
       throw MountErrno(ESTALE)
     }
+  }
+
+  /// Closes a new opening and throws ESTALE if the kernel has too large a size. No notification makes a file shorter,
+  /// but the lookup before the kernel's second attempt does.
+  private func refuseOnceIfShrunk(_ node: FUSENode, _ handle: FUSEHandle, by thread: UInt32) throws(MountErrno) {
+    let needsLookup = self.state.withLock { state in
+      guard let size = state.files.latestInfo(node)?.size else { return false }
+      return size < state.nodes[kernelSizeOf: node].expected && state.openRetries.canRetry(thread)
+    }
+    guard needsLookup, !self.hasUnflushedWrites(node) else { return }
+    // The kernel keeps its pages if opening fails.
+    self.state.withLock { $0.nodes.recordCachedContents(nil, of: node) }
+    _ = self.release(node, handle, nil)
+    throw MountErrno(ESTALE)
   }
 
   private func opened(_ node: FUSENode, flags: Int32) async throws -> FUSEOpenReply {
@@ -176,6 +195,7 @@ extension MountedTree {
       isDirect ? nil : self.state.withLock { $0.files.knownState(node) }
     } told: { info, range in
       self.state.withLock { state in
+        state.nodes[kernelSizeOf: node].recordRead(ofSize: info.size)
         // The kernel caches a memory-mapped file even if other reads bypass its cache.
         state.nodes.recordCachedContents(isDirect ? nil : info.version, range, of: node)
         state.nodes.recordCachedEnd(upTo: range.upperBound, isEnd: !isDirect && range.upperBound >= info.size, of: node)
@@ -195,11 +215,18 @@ extension MountedTree {
       let handle = state.nextHandle()
       let opening = Opening(file: file, reader: reader, writes: queue, appends: appends, formerContent: formerContent)
       state.files.add(opening, handle, info)
-      if flags & O_TRUNC != 0 { state.lostWrites.forget(info.id) }
+      if flags & O_TRUNC != 0 {
+        state.lostWrites.forget(info.id)
+        state.nodes[kernelSizeOf: node] = KernelFileSize(0)
+      }
       // The kernel may keep cached pages of this very version. It drops all others now.
       let keepsCache =
         !isDirect && flags & O_TRUNC == 0 && state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
-      if !keepsCache { state.nodes.recordDroppedPages(node) }
+      if !keepsCache {
+        let drop = state.nodes.recordDroppedPages(node)
+        // Only other openings can reach the pages until the kernel has processed this answer.
+        if state.files.all(of: node).count == 1 { state.nodes.recordCompletedDrop(drop, of: node) }
+      }
       return FUSEOpenReply(handle, appends ? .direct : isDirect ? .directIfMappable : keepsCache ? .keepsCache : [])
     }
   }
@@ -340,6 +367,10 @@ extension MountedTree {
     if write.flags & O_DSYNC != 0, !InjectedMountFault.ignoreSyncFlag.isEnabled {
       try await opening.writes.flushReportingFailure()
     }
+    if !write.isFromCache {
+      let end = write.offset &+ UInt64(write.bytes.count)
+      self.state.withLock { $0.nodes[kernelSizeOf: opening.file.node].recordGrowth(to: end) }
+    }
     return .written(write.bytes.count)
   }
 
@@ -357,11 +388,8 @@ extension MountedTree {
     self.recordNewVersion(info)
     self.withMetadataCache { $0.recordChange(info, asked: asked, at: $1) }
     // The kernel would assume zeros in the new part, and keep the page with the former end of the file.
-    let hasPages = self.state.withLock { state in
-      defer { state.nodes.recordDroppedPages(node) }
-      return state.nodes.hasPages(of: node)
-    }
-    if hasPages { await self.notifyKernel(.contents(node, offset: 0, byteCount: 0)) }
+    if self.state.withLock({ $0.nodes.hasPages(of: node) }) { await self.dropKernelPages(of: node) }
+    self.state.withLock { $0.nodes[kernelSizeOf: node].recordGrowth(to: end) }
     return .done
   }
 

@@ -39,13 +39,9 @@ extension MountedTree {
   /// Makes the kernel write back pages that programs have changed in memory, by telling it to drop them.
   private func writeBackPages(of node: FUSENode) async {
     let mayHaveChanged = self.state.withLock { state in
-      guard state.nodes.hasPages(of: node), state.files.all(of: node).contains(where: \.file.isOpenForWriting) else {
-        return false
-      }
-      state.nodes.recordDroppedPages(node)
-      return true
+      state.nodes.hasPages(of: node) && state.files.all(of: node).contains(where: \.file.isOpenForWriting)
     }
-    if mayHaveChanged { await self.notifyKernel(.contents(node, offset: 0, byteCount: 0)) }
+    if mayHaveChanged { await self.dropKernelPages(of: node) }
   }
 }
 

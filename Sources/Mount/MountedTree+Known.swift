@@ -123,21 +123,23 @@ extension MountedTree {
   /// Refreshes cached data after a program has taken a lock: it must see everything written before the lock was
   /// released. This includes names, contents that this machine has read before, and memory-mapped files.
   func refreshAfterLocking(_ node: FUSENode, by file: ReopenableFile<Tree.File>) async throws {
-    guard self.kernelCachePolicy.allowsCaching || self.state.withLock({ $0.nodes.hasPages(of: node) }) else { return }
     if let directory = self.state.withLock({ $0.nodes.entryName(of: node)?.directory }) {
       self.withMetadataCache { $0.forgetNames(of: directory, at: $1) }
     }
     self.dropFromMetadataCache(node)
     let asked = ContinuousClock.now
-    let info = try await file.use { try await $0.describe() }
+    // Without pages, only the size matters. That of a mere lock file is usually leased.
+    let unread = self.state.withLock { $0.nodes.hasPages(of: node) ? nil : $0.nodes.file(node) }
+    let leased = unread.flatMap { self.tree.leases?.cachedInfo(of: $0) }
+    let info = if let leased { leased } else { try await file.use { try await $0.describe() } }
     self.recordNewVersion(info)
     self.withMetadataCache { $0.recordInfo(info, asked: asked, at: $1) }
-    let isSame = self.state.withLock { state in
-      !state.nodes.hasPages(of: node) || state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
+    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: info.version) }) {
+      await self.dropKernelPages(of: node)
+    } else if self.kernelCachePolicy.allowsCaching {
+      // The kernel has the right pages, but its attributes may be older.
+      await self.notifyKernel(.attributes(node))
     }
-    // The kernel has the right pages, but its attributes may be older, if it may cache these.
-    if isSame, !self.kernelCachePolicy.allowsCaching { return }
-    if !isSame { self.state.withLock { $0.nodes.recordDroppedPages(node) } }
-    await self.notifyKernel(isSame ? .attributes(node) : .contents(node, offset: 0, byteCount: 0))
+    await self.notifyKernelOfGrowth(of: node)
   }
 }

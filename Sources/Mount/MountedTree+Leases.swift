@@ -59,9 +59,6 @@ extension MountedTree {
   /// Lets the kernel cache the parts of an entry that leases cover.
   func lend(_ entry: inout FUSEEntry, _ info: FileInfo, at place: EntryName) {
     guard let kernelLeases, let directory = self.reference(to: place.directory) else { return }
-    if info.type == .directory {
-      self.state.withLock { [entry] in $0.nodes.recordAttributes(entry.attributes, ofDirectory: entry.node) }
-    }
     entry.nameValidFor = kernelLeases.lendName(place, in: directory, of: info)
     // The kernel must ask separately for the attributes of an open file: see `notifyKernelOfChanges(in:of:)`.
     guard self.state.withLock({ $0.files.latestInfo(entry.node) }) == nil else { return }

@@ -81,15 +81,15 @@ extension MountedTree {
   private func findOrOpenHolder(
     of owner: LockOwner, by handle: FUSEHandle, for kind: FileLockKind, pid: UInt32
   ) async throws -> LockHolder {
-    // An exclusive lock needs an opening for writing, which `flock` does not require.
+    let needsWriting = kind == .exclusive && !owner.isFlock
     let former = self.state.withLock { $0.locks[owner] }
-    if let former, former.file.isOpenForWriting || kind == .shared { return former }
+    if let former, former.file.isOpenForWriting || !needsWriting { return former }
     let opened = try self.opening(handle).file
-    if former == nil, opened.isOpenForWriting || kind == .shared {
+    if former == nil, opened.isOpenForWriting || !needsWriting {
       let holder = LockHolder(owner, opened, isOpenedOnlyForLocks: false, by: handle, pid: pid)
       if let holder = self.state.withLock({ $0.locks.add(holder) }) { return holder }
     }
-    let file = try await self.openForLocks(owner.node, writes: opened.isOpenForWriting || kind == .exclusive)
+    let file = try await self.openForLocks(owner.node, writes: opened.isOpenForWriting || needsWriting)
     let holder = LockHolder(owner, file, isOpenedOnlyForLocks: true, by: handle, pid: pid)
     if let former { try await self.replaceHolder(former, with: holder) }
     let used = self.state.withLock { $0.locks.add(holder) } ?? holder
@@ -125,7 +125,7 @@ extension MountedTree {
       return ranges.pieces(of: range)
     }
     do {
-      try await holder.file.lock(kind, range, waits: waits)
+      try await self.acquire(kind, range, for: holder, waits: waits)
       // Another thread may have closed the file meanwhile. That has released the earlier locks, but not this one.
       holder.ranges.withLock { $0.set(kind, range) }
       // Where the owner already had a lock, no other machine can have written.
@@ -142,6 +142,21 @@ extension MountedTree {
       }
       throw error
     }
+  }
+
+  /// Retries a refused `flock` for a moment if another mount has it. Its holder may have closed the file already: the
+  /// kernel reports the last `close` only after that call has returned.
+  private func acquire(_ kind: FileLockKind, _ range: Range<UInt64>, for holder: LockHolder, waits: Bool) async throws {
+    for pause in holder.owner.isFlock ? MountLimits.flockRetryPauses : [] {
+      do { return try await holder.file.lock(kind, range, waits: waits) } catch let error as BlocktreeError
+        where error.reason == .locked
+      {
+        let others = self.state.withLock { $0.locks.otherHolders(than: holder.owner) }
+        if others.contains(where: { $0.file.grantedLocks.conflict(with: kind, range) != nil }) { throw error }
+      }
+      try await Task.sleep(for: pause)
+    }
+    try await holder.file.lock(kind, range, waits: waits)
   }
 
   private func beginLockWait(

@@ -52,9 +52,11 @@ extension MountedTree {
   ) -> FUSEEntry {
     let attributes = self.attributesForReply(info, linkTarget: linkTarget)
     let node = self.state.withLock {
-      $0.nodes.registerLookup(
+      let node = $0.nodes.registerLookup(
         info.id, isDirectory: info.type == .directory, mode: attributes.mode, byteCount: info.size,
         linkTarget: linkTarget, at: place)
+      $0.nodes.recordAttributes(attributes, of: node)
+      return node
     }
     var entry = self.kernelCachePolicy.makeEntry(node, attributes, named: asked, described: described ?? asked)
     self.lend(&entry, info, at: place)

@@ -61,9 +61,11 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     var lostWrites = LostWrites()
     var recentLookups = RecentLookupAttributes()
     var deferredLookupErrors = DeferredLookupErrors()
+    var openRetries: OpenRetries = OpenRetries()
     var metadataCache: MetadataCache
     var accessListCache = AccessListInheritanceCache()
     var directories: [FUSEHandle: OpenDirectoryListing] = [:]
+    var directoryNodes: [FUSEHandle: FUSENode] = [:]
     private var lastHandle: UInt64 = 0
 
     init(_ nodes: NodeTable, _ known: MetadataCache) { (self.nodes, self.metadataCache) = (nodes, known) }
@@ -168,10 +170,19 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   }
 
   package func reply(to request: FUSERequest) async -> FUSEReply {
-    await self.withProgressTracking(request) {
+    let reply = await self.withProgressTracking(request) {
       guard let kernelLeases else { return await self.answer(request) }
       return await kernelLeases.answering(request) { await self.answer(request) }
     }
+    self.state.withLock { state in
+      state.openRetries.record(reply, to: request.callingThreadID)
+      switch reply {
+      case .opened(let file), .created(_, let file): state.files.recordOpener(request.callingThreadID, of: file.handle)
+      case .attributes(let attributes, _): state.nodes.recordAttributes(attributes, of: request.node)
+      default: break
+      }
+    }
+    return reply
   }
 
   package func immediateReply(to request: FUSERequest) -> FUSEReply? {
@@ -231,7 +242,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   }
 
   private func perform(_ request: FUSERequest) async throws -> FUSEReply {
-    let (operation, node) = (request.operation, request.node)
+    let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
     if self.options.isReadOnly, operation.changesSomething { throw MountErrno(EROFS) }
     try self.refuseSelfReplacement(from: request)
     switch operation {
@@ -252,16 +263,13 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     case .rmdir(let name): return try await self.remove(self.entryName(name, in: node), .directory)
     case .rename(let name, let directory, let newName, let options):
       return try await self.rename(self.entryName(name, in: node), to: self.entryName(newName, in: directory), options)
-    case .getattr:
-      let (info, asked) = try await self.infoUsingCache(at: node)
-      await self.notifyKernelOfChanges(in: info, of: node)
-      return try await self.reply(info, node, asked: asked)
-    case .setattr(let change): return try await self.changeAttributes(node, change)
+    case .getattr: return try await self.attributes(of: node)
+    case .setattr(let change): return try await self.changeAttributes(node, change, by: thread)
     case .readlink: return .bytes(try await self.readLink(node))
     case .access(let mask): return try await self.checkAccess(node, mask)
     case .statfs: return try await self.filesystemStatistics(node)
     case .open(let flags, let clearsSetID):
-      let reply = try await self.open(node, flags: flags)
+      let reply = try await self.open(node, flags: flags, by: thread)
       if clearsSetID { try await self.clearSetID(ofOpened: node) }
       return reply
     case .read(let handle, let offset, let byteCount, _):
@@ -274,18 +282,20 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       return .done
     case .getlk(let handle, let lock): return try await self.findConflictingLock(node, handle, lock)
     case .setlk(let handle, let lock, let waits): return try await self.setLock(node, handle, lock, waits: waits)
-    case .opendir: return try await self.openDirectory(node)
+    case .opendir: return try await self.openDirectory(node, by: thread)
     case .readdir(let handle, let offset, let form): return try await self.list(node, handle, from: offset, form)
     case .releasedir(let handle):
       self.storeListing(nil, handle)
+      self.state.withLock { $0.directoryNodes[handle] = nil }
       return .done
     // Changes of names are already durable when they are answered.
     case .fsyncdir: return .done
-    case .getxattr(let name): return try await self.extendedAttribute(name, of: node)
-    case .listxattr: return try await self.extendedAttributeNames(of: node)
+    case .getxattr(let name): return try await self.extendedAttribute(name, of: node, by: thread)
+    case .listxattr: return try await self.extendedAttributeNames(of: node, by: thread)
     case .setxattr(let name, let value, let condition):
-      return try await self.changeExtendedAttribute(name, of: node, ExtendedAttributeChange(value, condition))
-    case .removexattr(let name): return try await self.changeExtendedAttribute(name, of: node, .remove)
+      return try await self.changeExtendedAttribute(
+        name, of: node, ExtendedAttributeChange(value, condition), by: thread)
+    case .removexattr(let name): return try await self.changeExtendedAttribute(name, of: node, .remove, by: thread)
     case .fallocate(let handle, let offset, let byteCount, let mode):
       return try await self.enlarge(node, handle, offset: offset, byteCount: byteCount, mode: mode)
     case .lseek(let handle, let offset, let whence): return try await self.seek(node, handle, from: offset, whence)

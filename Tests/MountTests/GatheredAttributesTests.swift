@@ -119,7 +119,7 @@ struct GatheredAttributesTests {
       try mount.tree.edit("/f") { $0.owner = "/people/bob" }
       let file = try await mount.open(try await mount.entry(.lookup(name: "f")).node, O_WRONLY)
       try await mount.write(file, "text", at: 0)
-      mount.tree.fail("file.setAttributes", MemoryDomain.error(.permissionDenied, .permissionDenied))
+      mount.tree.fail("setAttributes", MemoryDomain.error(.permissionDenied, .permissionDenied))
       #expect(await mount.ask(Self.change { $0.mode = 0o600 }, in: file.node) == .failed(EPERM))
       #expect(try mount.tree.content("/f") == Array("text".utf8))
     }

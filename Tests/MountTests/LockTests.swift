@@ -109,10 +109,10 @@ struct LockTests {
     }
   }
 
-  @Test("A reader can take an exclusive flock, and change its kind")
+  @Test("A reader can take an exclusive flock on a read-only file, and change its kind")
   func reader() async throws {
     try await Mounted.run { mount in
-      let file = try await mount.create("f", O_RDWR)
+      let file = try await mount.create("f", O_RDWR, mode: 0o100444)
       let (reader, other) = (try await mount.open(file.node, O_RDONLY), try await mount.open(file.node, O_RDONLY))
       #expect(await self.set(mount, reader, self.lock(.shared, owner: 1, isFlock: true)) == .done)
       #expect(await self.set(mount, other, self.lock(.shared, owner: 2, isFlock: true)) == .done)
@@ -169,6 +169,19 @@ struct LockTests {
     }
   }
 
+  @Test("A refused flock is retried a few times, unless a program of this mount has it")
+  func closedElsewhere() async throws {
+    try await Mounted.run { mount in
+      let file = try await mount.create("f", O_RDWR)
+      let attemptCount = MountLimits.flockRetryPauses.count + 1
+      for _ in 0...attemptCount { mount.tree.fail("file.lock", MemoryDomain.error(.failedPrecondition, .locked)) }
+      #expect(await self.set(mount, file, self.lock(.exclusive, owner: 1, isFlock: true)) == .failed(EAGAIN))
+      #expect(await self.set(mount, file, self.lock(.exclusive, owner: 1, isFlock: true)) == .done)
+      #expect(await self.set(mount, file, self.lock(.exclusive, owner: 2, isFlock: true)) == .failed(EAGAIN))
+      #expect(mount.tree.count("file.lock") == attemptCount + 3)
+    }
+  }
+
   @Test("Locks of an opening end with it, even if the program has had other locks")
   func openFile() async throws {
     try await Mounted.run { mount in
@@ -205,10 +218,10 @@ struct LockTests {
   func failedChange() async throws {
     try await Mounted.run { mount in
       let reader = try await mount.open(try await mount.create("f", O_RDWR).node, O_RDONLY)
-      #expect(await self.set(mount, reader, self.lock(.shared, owner: 1, isFlock: true)) == .done)
+      #expect(await self.set(mount, reader, self.lock(.shared, owner: 1)) == .done)
       mount.tree.fail("file.unlock", MemoryDomain.error(.dataLoss, .dataLoss))
       // This lock needs an opening that may write.
-      #expect(await self.set(mount, reader, self.lock(.exclusive, owner: 1, isFlock: true)) == .failed(EIO))
+      #expect(await self.set(mount, reader, self.lock(.exclusive, owner: 1)) == .failed(EIO))
     }
   }
 

@@ -620,7 +620,7 @@ final class MemoryFile: DomainFile {
 
   func lock(_ kind: FileLockKind, _ range: Range<UInt64>, waits: Bool) async throws {
     try await self.tree.enter("file.lock", self)
-    if kind == .exclusive { try self.requireWriting() }
+    if kind == .exclusive, range != OpenFile.wholeFile { try self.requireWriting() }
     let file = ObjectIdentifier(self)
     while true {
       let isFree = self.inode.state.withLock { state in

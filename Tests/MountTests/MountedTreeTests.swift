@@ -96,7 +96,7 @@ struct MountedTreeTests {
       #expect(try mount.tree.info("/g").type == .file)
       for name in ["/b/1", "/b/2", "/b"] { try await mount.tree.remove(TreePath(parsing: name), .directory) }
       #expect(await mount.ask(.mkdir(name: "x", mode: 0o755), in: directory.node) == .failed(ENOENT))
-      #expect(await mount.ask(.getattr(nil), in: directory.node) == .failed(ESTALE))
+      #expect(try await mount.attributes(of: directory.node).linkCount == 0)
     }
   }
 

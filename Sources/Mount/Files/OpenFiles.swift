@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import FUSE
+private import Glibc
 
 /// The files that programs have open.
 struct OpenFiles<File: DomainFile>: Sendable {
@@ -14,6 +15,13 @@ struct OpenFiles<File: DomainFile>: Sendable {
     /// The content before the file was emptied through this opening, if it may have to be stored again.
     var formerContent: FormerContent?
     let openedAt = ContinuousClock.now
+    /// The thread that has opened the file; 0 if unknown.
+    var thread: UInt32 = 0
+
+    /// Whether a thread belongs to the process that has opened the file. Unknown threads count as one process.
+    func isOpenedByProcess(of other: UInt32) -> Bool {
+      other == self.thread || access("/proc/\(other)/task/\(self.thread)", F_OK) == 0
+    }
   }
 
   private var openings: [FUSEHandle: Opening] = [:]
@@ -77,6 +85,8 @@ struct OpenFiles<File: DomainFile>: Sendable {
     if self.latestInfos[node] == nil { self.latestInfos[node] = info } else { self.recordInfo(info, of: node) }
     if self.kernelAttributes[node] == nil { self.kernelAttributes[node] = KernelAttributes(info) }
   }
+
+  mutating func recordOpener(_ thread: UInt32, of handle: FUSEHandle) { self.openings[handle]?.thread = thread }
 
   mutating func remove(_ handle: FUSEHandle) -> Opening? {
     guard let opening = self.openings.removeValue(forKey: handle) else { return nil }

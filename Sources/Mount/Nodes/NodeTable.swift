@@ -36,6 +36,7 @@ package struct NodeTable: Sendable {
     let file: FileID
     /// Whether this is a directory, which has only one name.
     let isDirectory: Bool
+    var kernelSize: KernelFileSize
     /// Where the file was seen, the latest place first. Empty if its names are gone or unknown.
     var knownNames: [EntryName] = []
     /// The path of the file when its last known name was removed.
@@ -46,9 +47,11 @@ package struct NodeTable: Sendable {
     var mode: UInt32 = 0
     /// The target of a symbolic link, as shown here. It never changes.
     var linkTarget: [UInt8]?
-    /// The attributes of a directory at its last lookup.
+    /// The attributes of a directory in the last answer.
     var directoryAttributes: FUSEAttributes?
     var pages = CachedPages.nothing
+    /// The numbers of the last drop of pages that has begun, and of the last that is known to be complete.
+    var pageDrops: (begun: UInt64, completed: UInt64) = (0, 0)
     /// The end of the contents that the kernel was given, or that programs have written. In a page that reaches
     /// further, the rest is only padding. Nil if the kernel never got contents.
     var cachedContentEndOffset: UInt64?
@@ -176,7 +179,7 @@ package struct NodeTable: Sendable {
     } else {
       self.lastNumber += 1
       node = FUSENode(rawValue: self.lastNumber)
-      self.nodes[node] = Node(file: file, isDirectory: isDirectory)
+      self.nodes[node] = Node(file: file, isDirectory: isDirectory, kernelSize: KernelFileSize(byteCount))
       self.nodesByFile[file] = node
     }
     self.nodes[node]?.lookupCount += 1
@@ -196,9 +199,13 @@ package struct NodeTable: Sendable {
     return (node, known.mode, known.byteCount)
   }
 
-  mutating func recordAttributes(_ attributes: FUSEAttributes, ofDirectory node: FUSENode) {
-    self.nodes[node]?.directoryAttributes = attributes
+  /// Notes attributes that the kernel gets in an answer.
+  mutating func recordAttributes(_ attributes: FUSEAttributes, of node: FUSENode) {
+    self.nodes[node]?.kernelSize.recordAnswer(attributes.size)
+    if self.isDirectory(node) { self.nodes[node]?.directoryAttributes = attributes }
   }
+
+  func lastAttributes(ofDirectory node: FUSENode) -> FUSEAttributes? { self.nodes[node]?.directoryAttributes }
 
   /// Notes that the kernel is told again about a directory at the same place. Returns its former attributes; nil if the
   /// directory was not looked up there before.
@@ -270,6 +277,11 @@ package struct NodeTable: Sendable {
 
   // MARK: The kernel's cache
 
+  subscript(kernelSizeOf node: FUSENode) -> KernelFileSize {
+    get { self.nodes[node]?.kernelSize ?? KernelFileSize(0) }
+    set { self.nodes[node]?.kernelSize = newValue }
+  }
+
   /// Whether the kernel has cached contents of a file, all of this version.
   package func hasPagesOfSingleVersion(of node: FUSENode, version: UInt64) -> Bool {
     if case .version(version, _)? = self.nodes[node]?.pages { true } else { false }
@@ -316,8 +328,24 @@ package struct NodeTable: Sendable {
     self.nodes[node]?.pages = .version(version, byteCount: end)
   }
 
-  /// Notes that the kernel drops its cached contents.
-  package mutating func recordDroppedPages(_ node: FUSENode) { self.nodes[node]?.pages = .nothing }
+  /// Notes that the kernel is about to drop its cached contents. Returns the number of this drop.
+  @discardableResult
+  package mutating func recordDroppedPages(_ node: FUSENode) -> UInt64 {
+    if self.hasPages(of: node) { self.nodes[node]?.pageDrops.begun += 1 }
+    self.nodes[node]?.pages = .nothing
+    return self.nodes[node]?.pageDrops.begun ?? 0
+  }
+
+  /// Notes that no program can see the pages from before a drop any more.
+  mutating func recordCompletedDrop(_ number: UInt64, of node: FUSENode) {
+    if let drops = self.nodes[node]?.pageDrops { self.nodes[node]?.pageDrops.completed = max(drops.completed, number) }
+  }
+
+  /// Whether programs may see contents of another version, including pages that the kernel is still dropping.
+  func mayHavePages(of node: FUSENode, otherThan version: UInt64) -> Bool {
+    if let drops = self.nodes[node]?.pageDrops, drops.completed < drops.begun { return true }
+    return self.hasPages(of: node) && !self.hasPagesOfSingleVersion(of: node, version: version)
+  }
 
   private mutating func forgetName(_ place: EntryName) {
     self.nodesByName[place] = nil

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import Foundation
+import Testing
+import Trust
+
+@testable import FUSE
+@testable import Mount
+
+@Suite("Files that change after the kernel has looked them up")
+struct ChangedElsewhereTests {
+  private static let open = FUSEOperation.open(flags: O_RDONLY, clearsSetID: false)
+  private static let flock = FUSELock(kind: .shared, range: 0...1, owner: .init(rawValue: 1), pid: 1, isFlock: true)
+
+  private static func makeFile(in mount: Mounted) async throws -> FUSENode {
+    _ = try await mount.tree.makeFile(TreePath(parsing: "/f"), mode: 0o644)
+    try await self.resize(in: mount, to: 10)
+    return try await mount.entry(.lookup(name: "f")).node
+  }
+
+  private static func resize(in mount: Mounted, to size: UInt64) async throws {
+    _ = try await mount.tree.truncate(TreePath(parsing: "/f"), to: size)
+  }
+
+  @Test("Opening and locking tell the kernel a larger size, once")
+  func grown() async throws {
+    try await Mounted.run { mount in
+      let node = try await Self.makeFile(in: mount)
+      let file = try await mount.open(node, O_RDONLY)
+      try await Self.resize(in: mount, to: 20)
+      for _ in 0..<2 { _ = try await mount.open(node, O_RDONLY) }
+      try await Self.resize(in: mount, to: 30)
+      #expect(await mount.ask(.setlk(file.handle, Self.flock, waits: false), in: node) == .done)
+      #expect(mount.notifications == [.size(node, 20), .size(node, 30)])
+    }
+  }
+
+  @Test("Opening a shorter file causes a lookup, and the second attempt is never refused")
+  func shrunk() async throws {
+    try await Mounted.run { mount in
+      let node = try await Self.makeFile(in: mount)
+      for size in [8, 4] as [UInt64] {
+        try await Self.resize(in: mount, to: size)
+        #expect(await mount.ask(Self.open, in: node, by: 5) == .failed(ESTALE))
+        #expect(try await mount.entry(.lookup(name: "f")).attributes.size == size)
+        try await Self.resize(in: mount, to: size - 1)
+        #expect(await mount.ask(Self.open, in: node, by: 5) != .failed(ESTALE))
+      }
+    }
+  }
+
+  @Test("A lock does not rely on a drop of pages that may be incomplete")
+  func incompleteDrop() async throws {
+    try await Mounted.run { mount in
+      let file = try await mount.open(try await Self.makeFile(in: mount), O_RDWR)
+      _ = try await mount.read(file)
+      try await Self.resize(in: mount, to: 10)
+      _ = try await mount.open(file.node, O_RDWR)
+      #expect(await mount.ask(.setlk(file.handle, Self.flock, waits: false), in: file.node) == .done)
+      #expect(mount.notifications == [.contents(file.node, offset: 0, byteCount: 0)])
+    }
+  }
+
+  @Test("Another program does not get the rights of an open file while that has a name")
+  func presentPermission() async throws {
+    try await Mounted.run { mount in
+      let node = try await mount.create("f", O_RDWR).node
+      let set = FUSEOperation.setxattr(name: "user.a", value: "1", .always)
+      for _ in 0..<2 {
+        mount.tree.fail("changeExtendedAttribute", MemoryDomain.error(.permissionDenied, .permissionDenied))
+      }
+      #expect(await mount.ask(set, in: node) == .done)
+      #expect(await mount.ask(set, in: node, by: 5) == .failed(EACCES))
+      try await mount.tree.remove(TreePath(parsing: "/f"), .file)
+      #expect(await mount.ask(set, in: node, by: 5) == .done)
+    }
+  }
+
+  @Test("A removed directory is empty for programs inside, unless it was copied to another cluster")
+  func removedDirectory() async throws {
+    try await Mounted.run { mount in
+      let node = try await mount.entry(.mkdir(name: "d", mode: 0o750)).node
+      _ = await mount.ask(.opendir(flags: 0), in: node)
+      try await mount.tree.remove(TreePath(parsing: "/d"), .directory)
+      _ = try await mount.tree.makeDirectory(TreePath(parsing: "/d"), mode: 0o755)
+      let attributes = try await mount.attributes(of: node)
+      #expect(attributes.linkCount == 0 && attributes.mode == S_IFDIR | 0o750)
+      #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .failed(ESTALE))
+      #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .opened(FUSEOpenReply(.init(rawValue: 2))))
+      try mount.tree.edit("/d") { $0.id = FileID(generation: 2, inode: 1) }
+      #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .failed(ESTALE))
+      #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .failed(ENOENT))
+    }
+  }
+}
