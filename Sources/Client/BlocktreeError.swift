@@ -134,6 +134,21 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
   public let retry: Retry
   /// Time to wait before the next attempt, if the process gave one.
   public let retryDelay: Duration?
+  /// Whether an earlier attempt of the change had no answer, and its outcome is still unknown.
+  var followsLostAnswer: Bool = false
+
+  /// Whether the change may have been made, or the message handled, despite this error. Then check the result before
+  /// you repeat the call. For a write in several steps, this concerns the last step. It has no meaning for reads.
+  public var mayBeDone: Bool {
+    if self.followsLostAnswer { return true }
+    switch self.reason {
+    case .messageExpired, .actorStopped: return true
+    case .peerUnreachable, .peerNotTrusted, .mailboxFull: return false
+    default:
+      return !self.hadNoEffect
+        && [.unavailable, .deadlineExceeded, .cancelled, .unknown, .internalError].contains(self.code)
+    }
+  }
 
   public init(
     code: Code, reason: Reason? = nil, message: String, metadata: [String: String] = [:], retry: Retry = .never,

@@ -210,6 +210,7 @@ struct FailoverTests {
         } else {
           let error = await #expect(throws: BlocktreeError.self) { try await client.makeDirectory("/a") }
           #expect(error?.reason == .alreadyExists)
+          #expect(error?.mayBeDone == (ending == .cannotBeCancelled))
         }
       }
       let state = cluster.state.withLock { $0 }

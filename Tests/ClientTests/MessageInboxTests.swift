@@ -105,6 +105,21 @@ struct MessageInboxTests {
     #expect(await inbox.next() == nil)
   }
 
+  @Test("In an ordered inbox, a sent message waits for the previous one, even across streams, and calls pass")
+  func ordered() async throws {
+    let inbox = MessageInbox(keepsOrder: true)
+    #expect(try await Self.put([Self.message(0), Self.message(0), Self.message(7)], in: inbox) == [2, 0])
+    inbox.putBack(try #require(await inbox.next()))
+    #expect(await inbox.next()?.call == 0)
+    #expect(await inbox.next()?.call == 7)
+    inbox.finish()
+    #expect(await inbox.next() == nil)
+    inbox.finishSentMessage()
+    #expect(await inbox.next()?.call == 0)
+    inbox.finishSentMessage()
+    #expect(await inbox.next() == nil)
+  }
+
   /// Stops hosting in a cancelled task while `handle` runs for a message without a reply.
   private static func stopHosting(
     gracePeriod: Duration, while handle: @escaping @Sendable (_ isStopping: () -> Bool) async -> Void

@@ -12,6 +12,7 @@ internal import Trust
 final class ClusterCaller: Sendable {
   let shared: SharedClientState
   let processes: ProcessCaller
+  let watchConnections: WatchConnections
   private let smallOperationIDs = OperationIDs()
   /// Transfers of whole files take long. With ids of their own, a thousand small operations cannot overtake them: after
   /// that the process could no longer tell whether a transfer was done.
@@ -35,6 +36,7 @@ final class ClusterCaller: Sendable {
     self.processes = ProcessCaller(scope, startingPoints, pool: shared.pool) {
       shared.processSearchCache.drop(process: $0)
     }
+    self.watchConnections = WatchConnections(self.processes, pool: shared.pool, isAnonymous: shared.isAnonymous)
   }
 
   var configuration: ClientConfiguration { self.shared.configuration }
@@ -153,21 +155,23 @@ final class ClusterCaller: Sendable {
     } catch let refusal as BlocktreeError
       where wasRepeated && clusterCallState.mayHaveTakenEffect && refusal.isRefusal && kind.endsAtRefusal
     {
-      guard let id, try await self.cancel(id, timeout: timeout) else { throw refusal }
+      guard let id, let wasApplied = try await self.cancel(id, timeout: timeout) else { throw refusal }
+      clusterCallState.wasCancelled = !wasApplied
+      guard wasApplied else { throw refusal }
       return try await attempt(id, &clusterCallState, &wasRepeated)
     }
   }
 
-  /// - Returns: whether the operation was applied before it could be cancelled.
+  /// - Returns: whether the operation was applied before it could be cancelled; nil if it cannot be cancelled.
   /// - Throws: if no process answers. Then the outcome of the operation is unknown.
-  private func cancel(_ id: Blocktree_V1_OperationId, timeout: Duration?) async throws -> Bool {
+  private func cancel(_ id: Blocktree_V1_OperationId, timeout: Duration?) async throws -> Bool? {
     do {
       return try await self.call(timeout: timeout ?? self.configuration.timeout) { connection, options in
         try await connection.filesystem.cancelOperation(.with { $0.cancelled = id }, options: options).wasApplied
       }
     } catch let error as BlocktreeError where error.isRefusal || error.isUnknownCall {
       // Earlier releases cannot cancel. Neither can a caller that has lost its session or its credential.
-      return false
+      return nil
     }
   }
 }
@@ -195,6 +199,8 @@ struct ClusterCallState {
   var isMutation = false
   /// Whether the call may have been carried out although it failed.
   var mayHaveTakenEffect = false
+  /// Whether the cluster has confirmed that no attempt has made the change, and that none will.
+  var wasCancelled: Bool = false
   /// Whether the call failed because no process could be reached.
   var isUnreachable = false
   /// Whether the call failed only because of its operation id, and certainly changed nothing: its session was lost, or

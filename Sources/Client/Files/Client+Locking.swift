@@ -5,7 +5,7 @@ internal import Trust
 
 extension Client {
   /// A lock counts as lost this long before its lease ends.
-  package static let lockSafetyMargin = Duration.seconds(2)
+  public static let lockSafetyMargin: Duration = .seconds(2)
 
   /// Locks a file while `body` runs. The lock survives the loss of the process that has the file open: another process
   /// of the cluster takes it over.
@@ -19,7 +19,7 @@ extension Client {
   ///   - patience: how long to wait for other clients; nil for no limit.
   ///   - body: is given the fencing token; see ``OpenFile/lock(_:_:patience:)``.
   /// - Throws: with the reason ``BlocktreeError/Reason/fenced`` if the lock was lost before `body` returned.
-  package func withLockedFile<Result: Sendable>(
+  public func withLockedFile<Result: Sendable>(
     _ path: String, _ kind: FileLockKind, creating mode: FileMode? = nil, patience: Duration? = nil,
     _ body: @escaping @Sendable (UInt64) async throws -> Result
   ) async throws -> Result {

@@ -80,14 +80,16 @@ extension Client {
             $0.anyMember = state.acceptsAnyMember
           }
         }
-        try await connection.filesystem.watch(request, options: options) { response in
-          var messages = response.messages.makeAsyncIterator()
-          guard let first = try await messages.next(isolation: #isolation) else { return }
-          try await progress.handle(first, at: asked, insteadOf: path, body)
-          // From now on, the process answers only when something changes.
-          try await cluster.withPeriodicHealthChecks(over: connection) {
-            while let message = try await messages.next(isolation: #isolation) {
-              try await progress.handle(message, at: asked, insteadOf: path, body)
+        try await cluster.watchConnections.run(near: connection) { connection in
+          try await connection.filesystem.watch(request, options: options) { response in
+            var messages = response.messages.makeAsyncIterator()
+            guard let first = try await messages.next(isolation: #isolation) else { return }
+            try await progress.handle(first, at: asked, insteadOf: path, body)
+            // From now on, the process answers only when something changes.
+            try await cluster.withPeriodicHealthChecks(over: connection) {
+              while let message = try await messages.next(isolation: #isolation) {
+                try await progress.handle(message, at: asked, insteadOf: path, body)
+              }
             }
           }
         }

@@ -312,7 +312,8 @@ extension Client {
   ///
   /// - Parameters:
   ///   - directory: the directory whose processes host the services. Callers find the services there.
-  ///   - concurrency: how many messages are handled at the same time, 1 to 256.
+  ///   - concurrency: how many messages are handled at the same time, 1 to 256. With more than one, messages can
+  ///     overtake each other; ``host(_:in:attached:_:)`` keeps their order.
   ///   - attached: called with the location each time the services become reachable.
   ///   - handle: answers a message; the answer is ignored if the message is not a call. The caller gets the text of a
   ///     `MessageRefusal`. For other errors, the caller learns only that the call failed.
@@ -323,7 +324,24 @@ extension Client {
     attached: @escaping @Sendable (HostedService) -> Void = { _ in },
     _ handle: @escaping @Sendable (ReceivedMessage) async throws -> MessagePayload
   ) async throws {
-    let inbox = MessageInbox()
+    try await self.host(services, in: directory, concurrency, from: MessageInbox(), attached: attached, handle)
+  }
+
+  /// Hosts services, and handles messages without a reply one at a time, in the order of their arrival.
+  ///
+  /// Calls run concurrently, up to 16 handlers in all. See ``host(_:in:concurrency:attached:_:)`` for the rest.
+  public func host(
+    _ services: [String], in directory: String, attached: @escaping @Sendable (HostedService) -> Void = { _ in },
+    _ handle: @escaping @Sendable (ReceivedMessage) async throws -> MessagePayload
+  ) async throws {
+    try await self.host(services, in: directory, 16, from: MessageInbox(keepsOrder: true), attached: attached, handle)
+  }
+
+  private func host(
+    _ services: [String], in directory: String, _ concurrency: Int, from inbox: MessageInbox,
+    attached: @escaping @Sendable (HostedService) -> Void,
+    _ handle: @escaping @Sendable (ReceivedMessage) async throws -> MessagePayload
+  ) async throws {
     let handlers = MessageHandlers(of: inbox, countMax: min(max(1, concurrency), Self.messageHandlersMax)) {
       await Self.runHandler($0, at: inbox.actor, handle)
     }
@@ -419,6 +437,7 @@ extension Client {
   private static let messageHandlersMax = 256
 
   package static let payloadByteCountMax = 1 << 20
+  private static let typeNameByteCountMax: Int = 255
 
   static func runHandler(
     _ message: FastMessage, at actor: String,
@@ -438,6 +457,9 @@ extension Client {
     do {
       let answer = try await MessageOrigin.$current.withValue(origin) { try await handle(received) }
       guard answer.bytes.count <= Self.payloadByteCountMax else { throw MessageRefusal("the answer is too large") }
+      guard answer.typeName.utf8.count <= Self.typeNameByteCountMax else {
+        throw MessageRefusal("the type name of the answer is too long")
+      }
       return .payload(answer.plain)
     } catch let refusal as MessageRefusal {
       // A substring ends between two characters.

@@ -89,6 +89,7 @@ final class MessageHandlers: Sendable {
         replies.putIgnoringLimits(FastCallReply(call: message.call, answer), byteCount: answer.byteCount + 64)
       } else if worker.beginSentMessage() {
         _ = await self.handle(message)
+        self.inbox.finishSentMessage()
         hasOutlivedStream = !worker.endSentMessage()
       } else {
         // This task is being cancelled.

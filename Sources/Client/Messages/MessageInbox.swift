@@ -22,9 +22,13 @@ final class MessageInbox: Sendable {
   }
 
   private struct State {
+    let keepsOrder: Bool
     var phase = Phase.open
     var actor = ""
     var messages = CircularBuffer<FastMessage>()
+    /// With `keepsOrder`, messages without a reply wait here instead, so that they do not delay calls.
+    var orderedMessages: CircularBuffer<FastMessage> = []
+    var isHandlingOrderedMessage: Bool = false
     /// Size of the messages received since the inbox was last empty, except those that ``sendByteCount`` limits.
     var byteCount = 0
     /// Size of the waiting messages without a reply.
@@ -35,8 +39,11 @@ final class MessageInbox: Sendable {
     /// Whether a handler was woken, and has not looked for a message yet.
     var isWaking = false
 
-    var hasDeliverableMessage: Bool { !self.messages.isEmpty && (self.phase == .open || self.phase == .draining) }
-    var isOver: Bool { self.phase == .ended || self.phase == .draining && self.messages.isEmpty }
+    var canTakeOrderedMessage: Bool { !self.orderedMessages.isEmpty && !self.isHandlingOrderedMessage }
+    var hasDeliverableMessage: Bool {
+      (!self.messages.isEmpty || self.canTakeOrderedMessage) && (self.phase == .open || self.phase == .draining)
+    }
+    var isOver: Bool { self.phase == .ended || self.phase == .draining && !self.hasDeliverableMessage }
 
     /// The handler to wake, if a message can be taken. Any handler may be busy for long, so while messages wait, one
     /// woken handler is always about to look. It wakes the next one. This avoids waking a handler for each message.
@@ -47,12 +54,20 @@ final class MessageInbox: Sendable {
     }
 
     mutating func append(_ message: FastMessage) {
-      self.messages.append(message)
+      if self.keepsOrder, message.call == 0 {
+        self.orderedMessages.append(message)
+      } else {
+        self.messages.append(message)
+      }
       if message.call == 0 { self.sendByteCount += MessageInbox.byteCount(of: message) }
     }
 
     mutating func take() -> FastMessage? {
-      guard self.hasDeliverableMessage, let message = self.messages.popFirst() else { return nil }
+      let isOrdered = self.canTakeOrderedMessage
+      guard self.hasDeliverableMessage,
+        let message = isOrdered ? self.orderedMessages.popFirst() : self.messages.popFirst()
+      else { return nil }
+      if isOrdered { self.isHandlingOrderedMessage = true }
       if message.call == 0 { self.sendByteCount -= MessageInbox.byteCount(of: message) }
       return message
     }
@@ -65,7 +80,10 @@ final class MessageInbox: Sendable {
 
   private static func byteCount(of message: FastMessage) -> Int { message.payload.data.count + 256 }
 
-  private let state = Mutex(State())
+  private let state: Mutex<State>
+
+  /// - Parameter keepsOrder: whether a message without a reply waits until the previous one is finished.
+  init(keepsOrder: Bool = false) { self.state = Mutex(State(keepsOrder: keepsOrder)) }
 
   /// The address of the program that receives the messages. Set before the first message arrives.
   var actor: String { self.state.withLock { $0.actor } }
@@ -76,7 +94,8 @@ final class MessageInbox: Sendable {
   /// Prepares for the next stream. Drops calls of the former stream, because their callers have received an error.
   func prepareForNextStream() {
     self.state.withLock { state in
-      let rest = state.messages
+      let rest = Array(state.messages) + state.orderedMessages
+      state.orderedMessages = []
       (state.messages, state.byteCount, state.sendByteCount, state.pausedPort) = ([], 0, 0, nil)
       for message in rest where message.call == 0 { state.append(message) }
       (state.phase, state.isWaking) = (.waiting, false)
@@ -130,10 +149,19 @@ final class MessageInbox: Sendable {
   /// Returns a message that was taken but not handled. The next handler gets it first.
   func putBack(_ message: FastMessage) {
     self.state.withLock { state in
-      state.messages.prepend(message)
+      if state.keepsOrder, message.call == 0 {
+        state.orderedMessages.prepend(message)
+        state.isHandlingOrderedMessage = false
+      } else {
+        state.messages.prepend(message)
+      }
       if message.call == 0 { state.sendByteCount += Self.byteCount(of: message) }
     }
   }
+
+  /// Notes that a message without a reply was handled. Wakes no handler: the caller, or its successor, asks for the
+  /// next message.
+  func finishSentMessage() { self.state.withLock { $0.isHandlingOrderedMessage = false } }
 
   /// Waits for the next message; nil after the stream has ended.
   func next() async -> FastMessage? {
@@ -142,7 +170,8 @@ final class MessageInbox: Sendable {
       let (message, taker, held, isOver) = self.state.withLock { state in
         if wasWoken { state.isWaking = false }
         let message = state.take()
-        guard state.messages.isEmpty else {
+        // Ordered messages keep the port paused only far beyond their limit: earlier releases take no refusals.
+        guard state.messages.isEmpty, state.sendByteCount < 2 * Self.oneWayByteCountMax else {
           return (message, state.wake(), NIOLoopBound<StreamPort>?.none, state.isOver)
         }
         state.byteCount = 0

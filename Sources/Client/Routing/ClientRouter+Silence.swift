@@ -108,6 +108,7 @@ extension ClusterCaller {
       return await connection.closeSilentCompanion(within: Self.probeTimeout)
     }
     self.markUnresponsive(place)
+    self.watchConnections.close(near: connection)
     connection.close()
   }
 

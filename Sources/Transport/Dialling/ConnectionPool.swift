@@ -15,10 +15,13 @@ package final class ConnectionPool: Sendable {
     package let address: NetworkAddress
     /// The process that must answer; nil for any process of the domain.
     package let expectedPath: TreePath?
+    /// Distinguishes several connections to one process.
+    let lane: Int
 
-    package init(_ address: NetworkAddress, expecting path: TreePath? = nil) {
+    package init(_ address: NetworkAddress, expecting path: TreePath? = nil, lane: Int = 0) {
       self.address = address
       self.expectedPath = path
+      self.lane = lane
     }
   }
 
@@ -56,10 +59,12 @@ package final class ConnectionPool: Sendable {
   ///
   /// Waits while the connection is being opened; needs ``run()``. When a call fails with `unavailable`, ask again: the
   /// pool returns a new connection if the old one has closed.
+  ///
+  /// - Parameter lane: each lane has a connection of its own, for callers that need more streams than one has.
   package func connection(
-    to address: NetworkAddress, expecting path: TreePath? = nil
+    to address: NetworkAddress, expecting path: TreePath? = nil, lane: Int = 0
   ) async throws -> NodeConnection {
-    let peer = Peer(address, expecting: path)
+    let peer = Peer(address, expecting: path, lane: lane)
     let id = self.stateMachine.withLock { $0.nextWaiterID() }
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in
