@@ -289,10 +289,13 @@ let package = Package(
     .testTarget(
       name: "ClusterTests",
       dependencies: [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "Filesystem", "Inodes",
-        "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc", .grpcCore,
-        .nioCore, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "ClientDriver", "DaemonClusters", "EmbeddedClusters", "Filesystem",
+        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc",
+        .grpcCore, .nioCore, .nioPosix, .protobuf,
       ], path: "Tests/Cluster", swiftSettings: testSettings),
+    // The program through which the scenarios in Tests/Clients use the Swift client.
+    .executableTarget(
+      name: "ClientDriver", dependencies: ["BlocktreeClient"], path: "Tests/ClientDriver", swiftSettings: strict),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
     module("FilePromises", ["BlocktreeClient"], path: "Tests/FilePromises", settings: directing),
     // A table of the permissions for each call, tested in one domain of whole nodes.
