@@ -59,6 +59,8 @@ package struct OperationCounts: Sendable {
     self.freeOperationSlots.append(ticket.index)
     self.finished[ended.kind.rawValue].times.add((max(now, ended.since) - ended.since) / 1000)
     switch reply {
+    // The kernel repeats these calls after a new lookup.
+    case .failed(ESTALE) where ended.kind == .open || ended.kind == .opendir: break
     case .failed(let number) where ![ENOENT, ENODATA, ENXIO].contains(number):
       self.finished[ended.kind.rawValue].errorCount += 1
     case .lastKnownEntry: self.finished[ended.kind.rawValue].errorCount += 1
