@@ -11,9 +11,10 @@ struct SettlingChangesTests {
   private var changes = SettlingChanges(quietTime: .seconds(2))
 
   private static func event(
-    _ kind: WatchEvent.Kind, _ path: String, from formerPath: String? = nil, type: FileType = .file
+    _ kind: WatchEvent.Kind, _ path: String, from formerPath: String? = nil, type: FileType = .file,
+    inode: UInt64 = 5
   ) -> WatchEvent {
-    WatchEvent(kind, path: path, formerPath: formerPath, id: FileID(generation: 1, inode: 5), type: type)
+    WatchEvent(kind, path: path, formerPath: formerPath, id: FileID(generation: 1, inode: inode), type: type)
   }
 
   private mutating func add(_ position: UInt8, at seconds: Double, _ events: WatchEvent...) {
@@ -49,12 +50,51 @@ struct SettlingChangesTests {
   @Test("Other changes run at once, after earlier ones of the same path")
   mutating func order() {
     let (directory, created) = (Self.event(.created, "/in/d", type: .directory), Self.event(.created, "/in/d/a"))
-    let (other, renamed) = (Self.event(.created, "/in/dd"), Self.event(.renamed, "/in/b", from: "/in/d/a"))
+    let (other, removed) = (Self.event(.created, "/in/dd"), Self.event(.removed, "/in/d/a"))
     self.add(1, at: 0, directory, created, other)
     #expect(self.run(at: 0) == [directory])
-    self.add(2, at: 1, renamed)
-    #expect(self.run(at: 1) == [created, renamed])
+    self.add(2, at: 1, removed)
+    #expect(self.run(at: 1) == [created, removed])
     #expect(self.run(at: 2) == [other])
+  }
+
+  @Test("A new file settles under its last name, also if it replaces another one or its directory is renamed")
+  mutating func renamed() {
+    self.add(1, at: 0, Self.event(.created, "/in/d/a"), Self.event(.created, "/in/d/b", inode: 6))
+    self.add(2, at: 1, Self.event(.renamed, "/in/d/b", from: "/in/d/a"), Self.event(.changed, "/in/d/b"))
+    let moved = Self.event(.renamed, "/in/e", from: "/in/d", type: .directory, inode: 7)
+    let mode = Self.event(.attributes, "/in/e", type: .directory, inode: 7)
+    self.add(3, at: 2, moved, mode)
+    #expect(self.run(at: 2) == [moved, mode])
+    #expect(self.changes.takeFinishedPosition() == nil)
+    #expect(self.run(at: 3) == [Self.event(.created, "/in/e/b")])
+    #expect(self.changes.takeFinishedPosition()?.bytes == [3])
+  }
+
+  @Test("The rename of a changed file waits with it, and comes before another file at the former path")
+  mutating func rotated() {
+    let (renamed, created) = (Self.event(.renamed, "/b", from: "/a"), Self.event(.created, "/a", inode: 6))
+    self.add(1, at: 0, Self.event(.changed, "/a"))
+    self.add(2, at: 0, renamed, created)
+    self.add(3, at: 1, Self.event(.changed, "/b"))
+    #expect(self.changes.next(at: self.start + .seconds(2)) == .wait(until: self.start + .seconds(3)))
+    #expect(self.run(at: 3) == [renamed, Self.event(.changed, "/b"), created])
+  }
+
+  @Test("An outage does not count as quiet time, and an interrupted command runs again")
+  mutating func outage() {
+    let (created, lost) = (Self.event(.created, "/in/a"), Self.event(.lost, "/in", type: .directory))
+    self.add(1, at: 0, created)
+    for (seconds, check) in [(2.0, SettlingChanges.Check.unreachable), (60, .unchanged), (70, .missing)] {
+      #expect(self.changes.nextToCheck(at: self.start + .seconds(seconds)) == created)
+      self.changes.record(check, of: created, at: self.start + .seconds(seconds))
+      #expect(self.run(at: seconds) == [])
+    }
+    self.add(2, at: 71, lost)
+    #expect(self.run(at: 72) == [lost])
+    #expect(self.changes.next(at: self.start + .seconds(73)) == .run(created))
+    #expect(self.changes.resume(at: self.start + .seconds(80))?.bytes == [2])
+    #expect(self.run(at: 90) == [created])
   }
 
   @Test("A position is finished when the command has run for all changes before it")

@@ -24,11 +24,23 @@ final class ChangeCommandRunner: Sendable {
     self.group = group
   }
 
-  private final class SharedChanges: Sendable {
-    let value: Mutex<SettlingChanges>
+  final class SharedChanges: Sendable {
+    private let quietTime: Duration
+    fileprivate let value: Mutex<SettlingChanges>
 
-    init(quietTime: Duration) { self.value = Mutex(SettlingChanges(quietTime: quietTime)) }
+    init(quietTime: Duration) {
+      self.quietTime = quietTime
+      self.value = Mutex(SettlingChanges(quietTime: quietTime))
+    }
+
+    func removeAll() { self.value.withLock { $0 = SettlingChanges(quietTime: self.quietTime) } }
+
+    /// See ``SettlingChanges/resume(at:)``.
+    func resume() -> WatchPosition? { self.value.withLock { $0.resume(at: .now) } }
   }
+
+  /// An answer that takes longer than this may have waited for the end of an outage.
+  private static let promptAnswerTime = Duration.seconds(1)
 
   typealias ReportHandler = @Sendable (WatchEvents) async throws -> Void
 
@@ -39,10 +51,10 @@ final class ChangeCommandRunner: Sendable {
   ///   - note: called with the position up to which all changes are handled, and whether the command has run since the
   ///     last call.
   func run(
-    quietTime: Duration, watching watch: @Sendable @escaping (@escaping ReportHandler) async throws -> Void,
+    _ changes: SharedChanges, _ client: Client,
+    watching watch: @Sendable @escaping (@escaping ReportHandler) async throws -> Void,
     note: @Sendable @escaping (WatchPosition, _ hasRun: Bool) async throws -> Void = { _, _ in }
   ) async throws {
-    let changes = SharedChanges(quietTime: quietTime)
     let (arrivals, arrival) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     try await withThrowingTaskGroup(of: (any Error)?.self) { group in
       defer { group.cancelAll() }
@@ -64,12 +76,11 @@ final class ChangeCommandRunner: Sendable {
         var waiting = arrivals.makeAsyncIterator()
         var hasRun = false
         while true {
-          let next = changes.value.withLock { $0.next(at: .now) }
           if let position = changes.value.withLock({ $0.takeFinishedPosition() }) {
             try await note(position, hasRun)
             hasRun = false
           }
-          switch next {
+          switch try await Self.next(of: changes, client) {
           case .run(let event):
             try await self.run(for: event)
             changes.value.withLock { $0.finishRunning() }
@@ -85,6 +96,36 @@ final class ChangeCommandRunner: Sendable {
       var failure: (any Error)?
       for try await ended in group { failure = failure ?? ended }
       if let failure { throw failure }
+    }
+  }
+
+  /// The next step. Checks in the domain that a file is complete before the command gets it.
+  private static func next(of changes: SharedChanges, _ client: Client) async throws -> SettlingChanges.Next {
+    var checked: WatchEvent?
+    while true {
+      try Task.checkCancellation()
+      let now = ContinuousClock.now
+      let next = changes.value.withLock { changes -> SettlingChanges.Next? in
+        guard let event = changes.nextToCheck(at: now), event != checked else { return changes.next(at: now) }
+        checked = event
+        return nil
+      }
+      if let next { return next }
+      guard let event = checked else { continue }
+      let check = await self.check(event, client)
+      changes.value.withLock { $0.record(check, of: event, at: .now) }
+    }
+  }
+
+  private static func check(_ event: WatchEvent, _ client: Client) async -> SettlingChanges.Check {
+    let start = ContinuousClock.now
+    do {
+      let info = try await client.stat(event.path)
+      if .now - start > self.promptAnswerTime { return .delayed }
+      guard info.id == event.id else { return .missing }
+      return info.version > event.version ?? .max ? .changed(version: info.version) : .unchanged
+    } catch {
+      return (error as? BlocktreeError)?.isOutage == true ? .unreachable : .missing
     }
   }
 
@@ -120,5 +161,12 @@ final class ChangeCommandRunner: Sendable {
       return state.running
     }
     return running?.forward(signal) ?? false
+  }
+}
+
+extension BlocktreeError {
+  /// Whether the error ends when the cluster can be reached again, and has a leader.
+  var isOutage: Bool {
+    self.code == .unavailable || self.code == .deadlineExceeded || self.reason == .busy || self.reason == .noSuchActor
   }
 }

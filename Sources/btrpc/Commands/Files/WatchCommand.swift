@@ -122,7 +122,7 @@ package struct WatchCommand: ClientCommand {
       else {
         let (path, isRecursive) = (self.path.text, self.recursive)
         let position = self.after.flatMap { WatchPosition($0) }
-        return try await runner.run(quietTime: .seconds(self.settle)) { handle in
+        return try await runner.run(.init(quietTime: .seconds(self.settle)), client) { handle in
           try await client.watch(path, recursive: isRecursive, after: position, handle)
         }
       }
@@ -176,14 +176,20 @@ package struct WatchCommand: ClientCommand {
 
   /// Watches and runs the command while this machine has the lock on the shared file.
   private func runOnce(_ runner: ChangeCommandRunner, _ state: WatchState) async throws {
-    let (path, isRecursive, quietTime) = (self.path.text, self.recursive, Duration.seconds(self.settle))
+    let (path, isRecursive) = (self.path.text, self.recursive)
+    let changes = ChangeCommandRunner.SharedChanges(quietTime: .seconds(self.settle))
+    // Like any watch, fail if no process can be reached at the start.
+    do { _ = try await state.client.stat(state.path) } catch let error as BlocktreeError where !error.isOutage {}
     while true {
       do {
         return try await withErrorPath(state.path) {
           try await state.client.withLockedFile(state.path, .exclusive, creating: 0o644) { _ in
-            let position = try await state.read()
+            let stored = try await state.begin()
+            // Keep the changes that still wait: a process that has restarted cannot report them again.
+            if !stored.isOwn { changes.removeAll() }
+            let position = changes.resume() ?? stored.position
             try await withErrorPath(path) {
-              try await runner.run(quietTime: quietTime) { handle in
+              try await runner.run(changes, state.client) { handle in
                 try await state.client.watch(path, recursive: isRecursive, after: position, handle)
               } note: { position, hasRun in
                 try await state.storePosition(position, hasRun: hasRun)
@@ -196,8 +202,9 @@ package struct WatchCommand: ClientCommand {
         if reason == .permissionDenied, self.state == nil, error.path == state.path {
           throw CommandFailure("\(path): you may not write the shared file \(state.path); choose another with --state")
         }
-        // Another machine has taken over the lock. Wait for it again.
-        guard reason == .fenced else { throw error }
+        // The lock is lost. Wait for it again.
+        guard reason == .fenced || (error.error as? BlocktreeError)?.isOutage == true else { throw error }
+        try await Task.sleep(for: .seconds(1))
       }
     }
   }

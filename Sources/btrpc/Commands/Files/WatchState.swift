@@ -13,6 +13,8 @@ final class WatchState: Sendable {
   let client: Client
   let path: String
   private let lastWrite = Mutex<ContinuousClock.Instant?>(nil)
+  /// The position that this machine has read or written last, and one whose write may have failed.
+  private let ownPositions = Mutex<[WatchPosition?]>([])
 
   init(client: Client, path: String) { (self.client, self.path) = (client, path) }
 
@@ -27,8 +29,20 @@ final class WatchState: Sendable {
     return watched.renamed(".btrpc-watch-\(shortened)-\(digest)")
   }
 
+  /// Reads the stored position after this machine has got the lock.
+  ///
+  /// - Returns: also whether no other machine has handled changes since this one had the lock.
+  func begin() async throws -> (position: WatchPosition?, isOwn: Bool) {
+    let position = try await self.read()
+    self.lastWrite.withLock { $0 = nil }
+    return self.ownPositions.withLock { own in
+      defer { own = [position] }
+      return (position, own.contains(position))
+    }
+  }
+
   /// The stored position; nil if no change was handled yet.
-  func read() async throws -> WatchPosition? {
+  private func read() async throws -> WatchPosition? {
     let text = String(decoding: try await self.client.readBytes(self.path).bytes, as: UTF8.self)
     guard let line = text.split(separator: "\n").first else { return nil }
     guard let position = WatchPosition(String(line)) else {
@@ -42,6 +56,7 @@ final class WatchState: Sendable {
   /// - Parameter hasRun: whether the command has run since the last call.
   func storePosition(_ position: WatchPosition, hasRun: Bool) async throws {
     if !hasRun, let last = self.lastWrite.withLock({ $0 }), .now - last < Self.idleWriteInterval { return }
+    self.ownPositions.withLock { $0 = $0.suffix(1) + [position] }
     // Write in place, because replacing the file would lose the lock. All positions have the same length.
     try await self.client.writeBytes(Array("\(position)\n".utf8), to: self.path, .at(offset: 0))
     self.lastWrite.withLock { $0 = .now }
