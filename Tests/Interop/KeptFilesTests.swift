@@ -10,7 +10,7 @@ import Testing
 struct KeptFilesTests {
   private static let status = "btrpc --json mount --status m | grep --quiet"
 
-  @Test("programs read kept files while no process runs, and change them again afterwards")
+  @Test("programs read kept files while no process runs, change them afterwards, and rescue them")
   func train() async throws {
     let node = try await NodeUnderTest.initialized()
     let scratch = try Scratch()
@@ -21,7 +21,7 @@ struct KeptFilesTests {
       export XDG_STATE_HOME=$PWD/state
       wait_for() { for _ in $(seq 1200); do if eval "$1"; then return; fi; sleep 0.1; done; return 1; }
       start() {
-        btnode run --dir '\(node.directory)' > ready 2>> node.log &
+        btnode run --dir "${1:-\(node.directory)}" > ready 2>> node.log &
         process=$!
         wait_for 'grep --quiet ^ready ready'
       }
@@ -34,6 +34,10 @@ struct KeptFilesTests {
       btrpc mkdir -p /photos/2026
       btrpc put large /photos/2026
       printf first | btrpc put - /photos/note
+      btrpc ln -s photos /link
+      if btrpc mount --keep /link m 2> said; then exit 1; fi
+      grep --quiet 'is a symbolic link to photos' said
+      btrpc cluster backup --quiet saved
       btrpc mount --keep /photos m
       wait_for "\(Self.status) '\\"keptFileCount\\" *: *2'"
       printf second > m/note
@@ -61,6 +65,17 @@ struct KeptFilesTests {
       start
       wait_for 'printf third > m/note'
       test "$(btrpc cat /photos/note)" = third
+      btrpc umount m
+
+      stop
+      btnode restore --dir restored --backup saved --root-key '\(node.directory)/root-key.pem' \\
+        --profile '\(node.directory)/profile'
+      start restored
+      btrpc mount --keep /photos m 2> said
+      wait_for '\(Self.status) upToDateAt'
+      eval "$(sed -n 's/.*run: //p' said)"
+      test "$(ls rescued)" = note
+      grep --quiet -e second -e third rescued/note
       btrpc umount m
       btrpc mount --forget /photos
       test -z "$(ls state/blocktree/kept)"

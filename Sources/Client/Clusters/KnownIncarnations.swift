@@ -56,6 +56,11 @@ package final class KnownIncarnations: Sendable {
     self.state.withLock { $0.warrants[generation]?.incarnation ?? 1 }
   }
 
+  /// When the warrant of the latest known incarnation was signed, in milliseconds since 1970; 0 if none is known.
+  func recoveryTime(of generation: UInt64) -> UInt64 {
+    self.state.withLock { $0.warrants[generation]?.issuedAtMilliseconds ?? 0 }
+  }
+
   package enum IncarnationStatus: Hashable, Sendable {
     case current
     /// The first answer that reports a recovery.
@@ -193,6 +198,27 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
             .unavailable, "The process belongs to an incarnation of the cluster that a recovery has ended.",
             reason: BlocktreeError.Reason.staleIncarnation.rawValue, ["incarnation": "\(present)"])))
     }
+  }
+}
+
+extension Client {
+  /// When a cluster was last recovered or restored, in milliseconds since 1970; 0 if no recovery is known. Unlike the
+  /// number of the incarnation, this differs between two restorations of one backup.
+  ///
+  /// - Parameter path: a file that the cluster stores. If the cluster cannot be asked, its earlier answers count.
+  package func recoveryTime(of generation: UInt64, storing path: TreePath) async -> UInt64 {
+    do {
+      _ = try await self.sectors(storing: FileID(generation: generation, inode: 1), at: path.description)
+    } catch {
+      // The recovery may have lost the credential. Anonymous callers get the warrant, too, even with a refusal.
+      if (error as? BlocktreeError)?.reason == .credentialRefused, self.profile.caller != nil {
+        let time = try? await withClient(self.profile.anonymous, configuration: self.core.configuration) {
+          await $0.recoveryTime(of: generation, storing: path)
+        }
+        if let time, time != 0 { return time }
+      }
+    }
+    return self.core.incarnations.recoveryTime(of: generation)
   }
 }
 

@@ -37,7 +37,8 @@ extension DomainMount {
       let reachability = DomainReachability { await probe.canReachDomain(path) }
       await reachability.check()
       let synchronizer = OfflineSynchronizer(
-        ClientTree(copier, backgroundWork), offline.copy, reachability, note: note
+        ClientTree(copier, backgroundWork), offline.copy, reachability,
+        OfflineRecoveryCheck(offline.copy.store, asking: copier), note: note
       ) { path, report in
         try await copier.watch(path.description, recursive: true) { try await report($0.events) }
       }

@@ -13,6 +13,8 @@ enum OfflineObject: Hashable, Sendable {
   case directory(FileID)
   /// The content of a file.
   case content(FileID)
+  /// The incarnations that the copies come from.
+  case incarnations
 
   /// Bytes that differ for all objects.
   fileprivate var bytes: [UInt8] {
@@ -22,6 +24,7 @@ enum OfflineObject: Hashable, Sendable {
       case .root: (0, nil)
       case .directory(let id): (1, id)
       case .content(let id): (2, id)
+      case .incarnations: (3, nil)
       }
     writer.write(kind)
     writer.write(id?.generation ?? 0)
@@ -46,6 +49,14 @@ struct OfflineCipher: Sendable {
     self.key = key
     self.nameKey = HKDF<SHA256>.deriveKey(
       inputKeyMaterial: key, info: Array("blocktree/offline/names".utf8), outputByteCount: 32)
+  }
+
+  /// Reads the key from a file. Nil if the file is missing, or was encrypted for other keys.
+  init?(keyFile: String, keys: PrincipalKeys, context: ReadcapContext) {
+    guard let sealed = try? LocalFile.readWholeIfSmall(keyFile, limit: 1 << 12),
+      let key = try? ReadcapCiphertext(bytes: sealed).open(with: keys.agreement, context: context)
+    else { return nil }
+    self.init(key)
   }
 
   /// The name of the object's file. It reveals nothing about the object.

@@ -95,6 +95,16 @@ final class OfflineContent: Sendable {
     return Array(bytes[skipped..<(skipped + Int(end - offset))])
   }
 
+  /// The offsets at which the frames begin in the file.
+  var frameOffsets: StrideTo<UInt64> { stride(from: 0, to: self.info.size, by: OfflineCipher.frameByteCount) }
+
+  /// Blocks.
+  func hasSameBytes(as other: OfflineContent) throws -> Bool {
+    let count = OfflineCipher.frameByteCount
+    return try self.info.size == other.info.size
+      && self.frameOffsets.allSatisfy { try self.read(at: $0, count: count) == other.read(at: $0, count: count) }
+  }
+
   private func sealedByteCount(ofFrame number: UInt64) -> UInt64 {
     let start = (number - 1) * UInt64(OfflineCipher.frameByteCount)
     return min(UInt64(OfflineCipher.frameByteCount), self.info.size - start) + UInt64(OfflineCipher.tagByteCount)
@@ -130,7 +140,7 @@ final class OfflineContentWriter: Sendable {
     self.commit = commit
     var frameCount: UInt64 = 0
     if let header = try? OfflineHeader(of: .content(info.id), in: file, cipher),
-      let former = try? FileInfo(encoded: header.bytes), former.version == info.version, former.size == info.size
+      let former = try? FileInfo(encoded: header.bytes), former.isSameVersion(as: info)
     {
       self.header = header
       let sealedByteCount = OfflineCipher.frameByteCount + OfflineCipher.tagByteCount

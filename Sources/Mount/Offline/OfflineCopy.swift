@@ -26,9 +26,13 @@ package final class OfflineCopy: Sendable {
   package let store: OfflineStore
   /// The mounted directory.
   package let root: TreePath
+  /// The command that gives the user the files that are set aside.
+  package let rescueCommand: String
+  let completion = WriteCompletion()
   private let cache = Mutex(Cache())
 
-  package init(_ store: OfflineStore, of root: TreePath) {
+  package init(_ store: OfflineStore, of root: TreePath, rescueCommand: String = "") {
+    self.rescueCommand = rescueCommand
     self.store = store
     self.root = root
   }
@@ -70,7 +74,38 @@ package final class OfflineCopy: Sendable {
     self.forget(id)
   }
 
-  /// Removes everything. Blocks.
+  /// Empties the copy after a recovery; see ``SetAsideCopy``. Blocks.
+  package func setAside() throws {
+    defer { self.cache.withLock { $0 = Cache() } }
+    try self.store.setAside()
+  }
+
+  /// Prepares a copy that an earlier release has made. Its files count as those of the first incarnation. Blocks.
+  package func upgrade() throws {
+    guard try self.store.read(.incarnations) == nil, let root = try self.rootID() else { return }
+    var incarnations = try OfflineIncarnations(of: self.store)
+    incarnations.add(root.generation, .init(path: self.root))
+    try OfflineDirectory.walk(root, at: self.root, read: self.directory) { path, entry in
+      incarnations.add(entry.id.generation, .init(path: path))
+      if let info = entry.info { _ = try self.wholeVersion(of: info) }
+    }
+    try incarnations.write(to: self.store)
+  }
+
+  /// The copied version of a listed file. Removes it if the listing shows that it was not whole. Blocks.
+  func wholeVersion(of listed: FileInfo) throws -> FileInfo? {
+    guard let copied = try self.store.content(of: listed.id)?.info else { return nil }
+    guard copied.isEmptyStart(of: listed) else { return copied }
+    self.store.removeObject(self.store.fileName(of: .content(listed.id)))
+    return nil
+  }
+
+  /// The content at a path that begins at the mounted directory. Blocks.
+  func content(below path: TreePath) throws -> OfflineContent? {
+    try self.store.content(of: self.find(path.components.reduce(self.root) { try $0.appending($1) }).id)
+  }
+
+  /// Removes everything that is not set aside. Blocks.
   package func removeAll() throws {
     self.cache.withLock { $0 = Cache() }
     _ = try self.store.removeAll(except: [])
@@ -193,7 +228,7 @@ package final class OfflineCopy: Sendable {
   func removeUnused(abandoning abandoned: Set<FileID>) throws -> FileCounts {
     var (fileCounts, names, seen) = (FileCounts(), Set<String>(), Set<FileID>())
     guard let root = try self.rootID() else { return fileCounts }
-    names.insert(self.store.fileName(of: .root))
+    names = [self.store.fileName(of: .root), self.store.fileName(of: .incarnations)]
     var queue = [root]
     while let id = queue.popLast() {
       guard seen.insert(id).inserted else { continue }

@@ -29,6 +29,23 @@ struct OfflineDirectory: Hashable, Sendable {
 
   init(_ info: FileInfo) { self.info = info }
 
+  /// Calls `body` for each entry below a directory.
+  ///
+  /// - Parameter read: returns a directory; nil if it was not copied.
+  static func walk(
+    _ root: FileID, at path: TreePath, read: (FileID) throws -> OfflineDirectory?,
+    _ body: (TreePath, Entry) throws -> Void
+  ) throws {
+    var (queue, seen) = ([(root, path)], Set([root]))
+    while let (id, path) = queue.popLast() {
+      for (name, entry) in try read(id)?.entries ?? [:] {
+        guard let path = try? path.appending(name) else { continue }
+        if entry.type == .directory, seen.insert(entry.id).inserted { queue.append((entry.id, path)) }
+        try body(path, entry)
+      }
+    }
+  }
+
   func encoded() throws -> [UInt8] {
     var writer = CanonicalWriter(label: Self.label)
     writer.write(bytes: try self.info.encoded())

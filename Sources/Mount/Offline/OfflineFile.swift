@@ -16,20 +16,33 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   private let reachability: DomainReachability
   private let writes: Bool
   private let usesLocks: Atomic<Bool>
+  /// The version that the program has opened, even if the file was opened again since.
+  let firstInfo: FileInfo
+  /// Set while the file is open for writing.
+  private let completion = Mutex<WriteCompletion?>(nil)
 
-  init(_ live: Live, _ reachability: DomainReachability, writes: Bool, usesLocks: Bool = false) {
+  /// - Parameter completion: nil if the file is only read.
+  init(
+    _ live: Live, _ reachability: DomainReachability, writing completion: WriteCompletion?, usesLocks: Bool = false,
+    firstInfo: FileInfo? = nil
+  ) {
     self.infoAtOpening = live.infoAtOpening
+    self.firstInfo = firstInfo ?? live.infoAtOpening
     (self.live, self.content, self.reachability) = (live, nil, reachability)
-    self.writes = writes
+    self.writes = completion != nil
     self.usesLocks = Atomic(usesLocks)
+    self.completion.withLock { $0 = completion }
+    completion?.opened(self.firstInfo)
   }
 
   init(_ content: OfflineContent, _ info: FileInfo, _ reachability: DomainReachability) {
-    self.infoAtOpening = info
+    (self.infoAtOpening, self.firstInfo) = (info, info)
     (self.live, self.content, self.reachability) = (nil, content, reachability)
     self.writes = false
     self.usesLocks = Atomic(false)
   }
+
+  deinit { self.completion.withLock { $0 }?.closed(self.firstInfo, at: nil) }
 
   /// Whether the copy must not replace this file.
   var requiresLiveFile: Bool { self.writes || self.usesLocks.load(ordering: .relaxed) }
@@ -89,7 +102,10 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
     }
   }
 
-  package func close() async { await self.live?.close() }
+  package func close() async {
+    self.completion.withLock { $0.take() }?.closed(self.firstInfo, at: self.isLost ? nil : .now)
+    await self.live?.close()
+  }
 
   // MARK: Changes
 

@@ -19,6 +19,17 @@ package struct OfflineStatus: Codable, Hashable, Sendable {
   /// Disk space of the copy.
   package var byteCount: UInt64
   package var byteCountMax: UInt64
+  /// Files that the domain lacks after a recovery; nil for none.
+  package var setAsideFileCount: Int?
+  /// The command that gives the user these files.
+  package var rescueCommand: String?
+
+  /// Tells the user how to get the files that are set aside; nil if there are none.
+  package var setAsideAdvice: String? {
+    guard let setAsideFileCount, let rescueCommand else { return nil }
+    return "\(setAsideFileCount) files that the domain lacks after a recovery are set aside; to get them, run: "
+      + rescueCommand
+  }
 
   package init(
     isReachable: Bool, since: String, upToDateAt: String? = nil, fileCount: Int, keptFileCount: Int,

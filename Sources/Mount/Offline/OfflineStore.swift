@@ -34,7 +34,7 @@ package final class OfflineStore: Sendable {
     var total: UInt64 { self.unfinished.values.reduce(self.stored) { $0.addingClamped($1) } }
   }
 
-  private static let keyFile = "key"
+  static let keyFile = "key"
   private static let lockFile = "lock"
   private static let objects = "objects"
   private static let unfinished = "unfinished"
@@ -50,6 +50,8 @@ package final class OfflineStore: Sendable {
   private let cipher: OfflineCipher
   private let freeByteCount: @Sendable () -> UInt64
   private let usage: Mutex<Usage>
+  private let findSetAside: @Sendable () throws -> [SetAsideCopy]
+  private let knownSetAside: Mutex<[SetAsideCopy]>
 
   /// Opens or creates a store.
   ///
@@ -58,11 +60,13 @@ package final class OfflineStore: Sendable {
   ///   - keys: those of the profile. If the store was encrypted for other keys, everything in it is removed.
   ///   - context: the domain and the principal.
   ///   - mountPoint: named in the error if another process tries to open the store meanwhile.
+  ///   - recoveryTime: of the domain, in milliseconds since 1970. A restoration can give a principal other keys. So an
+  ///     older store for other keys is set aside instead of removed.
   ///   - freeByteCount: the free space of the disk.
   /// - Throws: `OfflineStoreError.inUse` if another mount uses the store.
   package init(
     _ directory: String, keys: PrincipalKeys, context: ReadcapContext, space: OfflineSpace, mountPoint: String,
-    freeByteCount: (@Sendable () -> UInt64)? = nil
+    recoveryTime: UInt64 = 0, freeByteCount: (@Sendable () -> UInt64)? = nil
   ) throws {
     self.directory = directory
     self.space = space
@@ -70,11 +74,17 @@ package final class OfflineStore: Sendable {
     try Self.makeDirectory(directory)
     self.lock = try Self.takeLock(in: directory, for: mountPoint)
     let keyPath = "\(directory)/\(Self.keyFile)"
-    let former = try? LocalFile.readWholeIfSmall(keyPath, limit: 1 << 12)
-    if let former, let key = try? ReadcapCiphertext(bytes: former).open(with: keys.agreement, context: context) {
-      self.cipher = OfflineCipher(key)
+    if let cipher = OfflineCipher(keyFile: keyPath, keys: keys, context: context) {
+      self.cipher = cipher
       self.isNew = false
     } else {
+      let objects = "\(directory)/\(Self.objects)"
+      var status = stat()
+      if recoveryTime > 0, lstat(objects, &status) == 0, status.st_mtim.tv_sec <= recoveryTime / 1_000,
+        access(keyPath, F_OK) == 0, try !LocalFile.list(objects).isEmpty
+      {
+        try SetAsideCopy.create(from: objects, in: directory)
+      }
       // Remove the objects before storing the new key, which cannot decrypt them.
       for folder in [Self.objects, Self.unfinished] { try Self.removeFiles(in: "\(directory)/\(folder)") }
       let key = SymmetricKey(size: .bits256)
@@ -94,6 +104,9 @@ package final class OfflineStore: Sendable {
     for name in try LocalFile.list("\(directory)/\(Self.unfinished)") {
       usage.unfinished[name] = Self.byteCount("\(directory)/\(Self.unfinished)/\(name)")
     }
+    self.findSetAside = { try SetAsideCopy.all(in: directory, keys: keys, context: context) }
+    let setAside = try self.findSetAside()
+    self.knownSetAside = Mutex(setAside)
     self.usage = Mutex(usage)
   }
 
@@ -107,6 +120,7 @@ package final class OfflineStore: Sendable {
       try self.removeFiles(in: "\(directory)/\(folder)")
       rmdir("\(directory)/\(folder)")
     }
+    try SetAsideCopy.removeAll(in: directory)
     // Remove the lock file last, so that no other process opens the store meanwhile.
     for name in [self.keyFile, "\(self.keyFile).new", self.lockFile] { unlink("\(directory)/\(name)") }
     guard rmdir(directory) == 0 else { throw OfflineDescriptor.failure(directory) }
@@ -132,7 +146,10 @@ package final class OfflineStore: Sendable {
   func write(_ bytes: [UInt8], as object: OfflineObject) throws {
     let name = self.cipher.fileName(of: object)
     let path = "\(self.directory)/\(Self.unfinished)/\(name)"
-    try self.reserve(OfflineHeader.byteCount(ofObjectWith: bytes.count), for: name, isContent: false)
+    // Even a store that is over its limit must notice a recovery.
+    if object != .incarnations {
+      try self.reserve(OfflineHeader.byteCount(ofObjectWith: bytes.count), for: name, isContent: false)
+    }
     do {
       let file = try OfflineDescriptor(path, O_RDWR | O_CREAT | O_TRUNC)
       _ = try OfflineHeader(writing: bytes, of: object, to: file, self.cipher)
@@ -179,6 +196,33 @@ package final class OfflineStore: Sendable {
     self.usage.withLock { $0.unfinished[name] = byteCount }
   }
 
+  // MARK: Recoveries
+
+  /// These do not count towards ``byteCount``.
+  package var setAsideCopies: [SetAsideCopy] { self.knownSetAside.withLock { $0 }.filter(\.exists) }
+
+  /// Moves all objects to a new ``SetAsideCopy``. No writer may be active.
+  func setAside() throws {
+    try SetAsideCopy.create(from: "\(self.directory)/\(Self.objects)", in: self.directory)
+    self.usage.withLock { $0.stored = 0 }
+    try Self.makeDirectory("\(self.directory)/\(Self.objects)")
+    try self.knownSetAside.withLock { $0 = try self.findSetAside() }
+  }
+
+  /// Moves a version that the domain still has back into the store, if it was set aside and fits.
+  func takeBack(_ info: FileInfo) {
+    for aside in self.setAsideCopies where (try? aside.content(of: info.id))?.info.isSameVersion(as: info) == true {
+      let path = aside.path(ofFileNamed: self.fileName(of: .content(info.id)))
+      let byteCount = Self.byteCount(path)
+      if self.byteCount.addingClamped(byteCount) <= self.contentByteCountMax, !self.contains(.content(info.id)),
+        Glibc.rename(path, self.path(of: .content(info.id))) == 0
+      {
+        self.usage.withLock { $0.stored += byteCount }
+      }
+      aside.remove(info.id)
+    }
+  }
+
   // MARK: Removing
 
   func remove(_ object: OfflineObject) {
@@ -220,13 +264,16 @@ package final class OfflineStore: Sendable {
     }
   }
 
+  private var contentByteCountMax: UInt64 {
+    self.space.byteCountMax - min(self.space.byteCountMax / 10, Self.directoryReserveByteCount)
+  }
+
   /// Checks that there is space for an object, and reserves it.
   ///
   /// - Parameter isContent: whether the object is the content of a file. Contents leave some space for names, so that
   ///   directories can still be updated when the store is full.
   private func reserve(_ byteCount: UInt64, for name: String, isContent: Bool) throws(OfflineStoreError) {
-    let limit =
-      self.space.byteCountMax - (isContent ? min(self.space.byteCountMax / 10, Self.directoryReserveByteCount) : 0)
+    let limit = isContent ? self.contentByteCountMax : self.space.byteCountMax
     let freeMin = isContent ? self.space.freeByteCountMin : self.space.freeByteCountMin / 2
     let present = Self.byteCount("\(self.directory)/\(Self.unfinished)/\(name)")
     let free = self.freeByteCount()
@@ -249,7 +296,7 @@ package final class OfflineStore: Sendable {
     }
   }
 
-  private func removeObject(_ name: String) {
+  func removeObject(_ name: String) {
     let path = "\(self.directory)/\(Self.objects)/\(name)"
     let byteCount = Self.byteCount(path)
     guard unlink(path) == 0 else { return }
@@ -271,18 +318,18 @@ package final class OfflineStore: Sendable {
     return lock
   }
 
-  private static func makeDirectory(_ path: String) throws {
+  static func makeDirectory(_ path: String) throws {
     guard mkdir(path, 0o700) == 0 || errno == EEXIST else { throw OfflineDescriptor.failure(path) }
   }
 
-  private static func removeFiles(in directory: String) throws {
+  static func removeFiles(in directory: String) throws {
     guard access(directory, F_OK) == 0 else { return }
     for name in try LocalFile.list(directory) {
       guard unlink("\(directory)/\(name)") == 0 || errno == ENOENT else { throw OfflineDescriptor.failure(directory) }
     }
   }
 
-  private static func rename(_ path: String, to newPath: String) throws {
+  static func rename(_ path: String, to newPath: String) throws {
     guard Glibc.rename(path, newPath) == 0 else { throw OfflineDescriptor.failure(newPath) }
   }
 

@@ -8,7 +8,8 @@ package import Trust
 /// Keeps an ``OfflineCopy`` up to date: copies everything once, and then each change that a watch reports.
 ///
 /// Changed files are copied before those that were never copied. If a process refuses to let the user read a file, the
-/// file is removed from the copy. This is checked for all files when the connection returns, and every hour.
+/// file is removed from the copy. This is checked for all files when the connection returns, and every hour. After a
+/// recovery, all copies are set aside, and those that the domain still has are taken back.
 package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   /// Reports changes of a directory and everything below it, beginning with an empty report, until the directory is
   /// removed or renamed.
@@ -25,6 +26,9 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     /// Whether the log already says why files do not fit.
     var hasLoggedLackOfSpace = false
     var upToDateAt: Timestamp?
+    /// Whether a recovery was detected, and the copies are not set aside yet. No work begins meanwhile.
+    var mustSetAside = false
+    var loggedSetAsideAdvice: String?
     /// Directories to watch, apart from the mounted one.
     var newWatches: [TreePath] = []
     var watches: Set<TreePath> = []
@@ -32,6 +36,12 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   /// The file changed while it was being copied.
   private struct FileChanged: Error {}
+
+  /// A program may still be writing this version.
+  private struct NotWhole: Error { let info: FileInfo }
+
+  /// The mounted path leads to another directory now.
+  private struct RootReplaced: Error {}
 
   private static var scanInterval: Duration { .seconds(3_600) }
   /// How often to read everything if the domain cannot report changes.
@@ -44,6 +54,9 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   private let live: Live
   private let copy: OfflineCopy
   private let reachability: DomainReachability
+  private let recoveryCheck: OfflineRecoveryCheck
+  private let setAsideReview: SetAsideReview
+  private let rootCheckInterval: Duration
   private let watch: Watch
   private let note: @Sendable (String) -> Void
   private let state = Mutex(State())
@@ -54,9 +67,12 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   ///   - live: the domain. Its calls must fail quickly if no process can be reached.
   ///   - note: called with messages for the log.
   package init(
-    _ live: Live, _ copy: OfflineCopy, _ reachability: DomainReachability, note: @escaping @Sendable (String) -> Void,
+    _ live: Live, _ copy: OfflineCopy, _ reachability: DomainReachability, _ recoveryCheck: OfflineRecoveryCheck,
+    rootCheckInterval: Duration = .seconds(15), note: @escaping @Sendable (String) -> Void,
     watch: @escaping Watch
   ) {
+    (self.recoveryCheck, self.setAsideReview) = (recoveryCheck, SetAsideReview(copy))
+    self.rootCheckInterval = rootCheckInterval
     self.live = live
     self.copy = copy
     self.reachability = reachability
@@ -67,7 +83,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   package var status: OfflineStatus {
     let (isReachable, since) = (self.reachability.isReachable, self.reachability.since)
-    return self.state.withLock { state in
+    var status = self.state.withLock { state in
       OfflineStatus(
         isReachable: isReachable, since: since.description, upToDateAt: state.upToDateAt?.description,
         fileCount: state.fileCounts.fileCount,
@@ -75,6 +91,9 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         waitingFileCount: state.work.waitingCount, tooLargeFileCount: state.tooLarge.count,
         byteCount: self.copy.store.byteCount, byteCountMax: self.copy.store.space.byteCountMax)
     }
+    let count = self.setAsideReview.fileCount
+    if count > 0 { (status.setAsideFileCount, status.rescueCommand) = (count, self.copy.rescueCommand) }
+    return status
   }
 
   /// Synchronizes until the task is cancelled.
@@ -85,7 +104,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       group.addTask { await self.observeReachability() }
       group.addTask { await self.scanRegularly() }
       for await _ in self.wakeups {
-        while !Task.isCancelled, self.reachability.isReachable {
+        while !Task.isCancelled, await self.setAsideIfNeeded(), self.reachability.isReachable {
           for path in self.state.withLock({ $0.newWatches.take() }) {
             group.addTask { await self.watchDirectory(path) }
           }
@@ -95,7 +114,9 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           guard let (place, listing) = self.state.withLock({ $0.work.nextListing() }) else { break }
           await self.list(place, listing)
         }
-        if self.state.withLock({ $0.work.isIdle }), self.reachability.isReachable { await self.finishRound() }
+        if self.state.withLock({ $0.work.isIdle && !$0.mustSetAside }), self.reachability.isReachable {
+          await self.finishRound()
+        }
       }
     }
   }
@@ -137,7 +158,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     repeat {
       let hasBegun = Atomic(false)
       do {
-        try await self.watch(path) { events in
+        try await (isRoot ? self.watchRoot : self.watch)(path) { events in
           if !hasBegun.exchange(true, ordering: .relaxed) {
             self.state.withLock { $0.work.beginWatch() }
             self.addScan(of: path)
@@ -151,7 +172,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         if Task.isCancelled { break }
         let failure = error as? BlocktreeError
         if Self.isRefusal(error) {
-          if isRoot { await self.removeAll(because: error) } else { break }
+          // The scan is refused, too, and removes the copies.
+          if isRoot { self.addScan(of: path) } else { break }
           pause = Self.unwatchedScanInterval
         } else if let failure, failure.code != .unavailable, failure.code != .deadlineExceeded {
           // The watch is not possible: the directory has too many names, or the processes run an earlier release. A
@@ -165,6 +187,28 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       }
     } while (try? await Task.sleep(for: pause)) != nil
     self.state.withLock { _ = $0.watches.remove(path) }
+  }
+
+  /// Watches the mounted directory, and checks its path regularly: a watch does not report changes above it.
+  private func watchRoot(
+    _ path: TreePath, _ report: @escaping @Sendable ([WatchEvent]) async throws -> Void
+  ) async throws {
+    let id = try await self.live.describe(PathAndFileID(path)).id
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask { try await self.watch(path, report) }
+      group.addTask {
+        while true {
+          try await Task.sleep(for: self.rootCheckInterval)
+          do {
+            guard try await self.live.describe(PathAndFileID(path)).id == id else { throw RootReplaced() }
+          } catch let error as BlocktreeError where !Self.isRefusal(error) {
+            // The watch handles lost connections itself.
+          }
+        }
+      }
+      defer { group.cancelAll() }
+      try await group.next()
+    }
   }
 
   private func record(_ events: [WatchEvent]) {
@@ -181,18 +225,30 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   // MARK: Directories
 
   private func list(_ place: PathAndFileID, _ listing: OfflineWork.Listing) async {
+    let isRoot = place.path == self.copy.root
     do {
-      let info = try await self.live.describe(place)
-      guard info.type == .directory else { return }
-      let known = PathAndFileID(place.path, .init(info.id))
-      do { try await self.list(known, info, listing) } catch  where Self.isRefusal(error) {
-        if place.path == self.copy.root { throw error }
+      if isRoot, listing.isRecursive { try await self.recoveryCheck.checkClusters() }
+      var described: FileInfo?
+      do {
+        let info = try await self.live.describe(place)
+        guard info.type == .directory else { return }
+        described = info
+        if isRoot, try await LocalFile.onThread({ try self.copy.rootID() }) != info.id {
+          try await self.recoveryCheck.checkClusters()
+        }
+        try await self.list(PathAndFileID(place.path, .init(info.id)), info, listing)
+      } catch  where Self.isRefusal(error) {
+        // The permission may have been lost in a recovery.
+        try await self.recoveryCheck.checkClusters()
+        if isRoot { return await self.removeAll(because: error) }
+        guard let id = described?.id else { throw error }
         // The user may see the directory, but not list it.
-        _ = try await LocalFile.onThread { self.copy.removeDirectory(info.id) }
+        _ = try await LocalFile.onThread { self.copy.removeDirectory(id) }
         self.state.withLock { $0.work.needsCleanup = true }
       }
+    } catch is OfflineRecoveryCheck.Recovered {
+      self.state.withLock { $0.mustSetAside = true }
     } catch {
-      if Self.isRefusal(error), place.path == self.copy.root { return await self.removeAll(because: error) }
       guard await self.isTemporary(error) else { return self.noteFailure(error, place.path) }
       self.state.withLock { $0.work.add(place, listing) }
     }
@@ -219,6 +275,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       guard directory.entries.count <= MountLimits.namesPerListingMax else { throw OfflineStoreError.limitReached }
       cursor = page.nextCursor
     } while cursor != nil
+    try await self.recoveryCheck.check(directory, former: former, at: place.path)
+    if self.state.withLock({ $0.mustSetAside }) { return }
     try await self.store(directory, former: former, at: place.path, listing)
   }
 
@@ -245,8 +303,11 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           continue
         }
         guard entry.hasContent, let info = entry.info else { continue }
-        let version = try self.copy.store.content(of: entry.id)?.info.version
-        if version == nil, let replaced = self.copiedFile(of: former?.entries[name]) {
+        self.copy.store.takeBack(info)
+        let copied = try self.copy.wholeVersion(of: info)
+        // The transfer finds out whether a contradiction comes from a recovery, or from an outdated listing.
+        let version = info.contradicts(earlier: copied) ? nil : copied?.version
+        if copied == nil, let replaced = self.copiedFile(of: former?.entries[name]) {
           directory.entries[name]?.replacedID = replaced
           // If only one of the two files fits, the cleanup makes room for the new one.
           self.state.withLock { $0.work.needsCleanup = true }
@@ -261,7 +322,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           upToDate.append(entry.id)
         }
         if same == nil || listing.checksPermissions || former?.entries[name]?.info != info {
-          transfers.append(OfflineWork.Transfer(place: place, id: entry.id, needsContent: same == nil))
+          let replacesCopy = (copied?.size ?? 0) > 0 || directory.entries[name]?.replacedID != nil
+          transfers.append(.init(place: place, id: entry.id, needsContent: same == nil, replacesCopy: replacesCopy))
         }
       }
       try self.copy.setDirectory(directory)
@@ -285,13 +347,13 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   private func run(_ transfer: OfflineWork.Transfer) async {
     var copied: UInt64?
     var retry: OfflineWork.Transfer?
+    var unfinished: FileInfo?
     do {
-      if transfer.needsContent {
-        copied = try await self.copyContent(transfer)
-        self.state.withLock { _ = $0.tooLarge.remove(transfer.id) }
-      } else {
-        _ = try await self.live.read(transfer.place, count: 1)
-      }
+      copied = try await self.copyOrCheck(transfer)
+    } catch let error as NotWhole {
+      unfinished = error.info
+    } catch is OfflineRecoveryCheck.Recovered {
+      self.state.withLock { $0.mustSetAside = true }
     } catch is FileChanged {
       // The watch reports the change, too. Without a watch, try again at once.
       if transfer.interruptionCount < Self.interruptionsMax {
@@ -313,11 +375,39 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         self.noteFailure(error, transfer.place.path)
       }
     }
-    self.state.withLock { state in
+    if unfinished == nil { self.copy.completion.forget(transfer.id) }
+    let wasPostponed = self.state.withLock { state in
       state.work.end(transfer, copied: copied)
       if let retry { state.work.add(retry, isUrgent: false) }
+      if copied != nil { state.work.postponed[transfer.id] = nil }
+      return unfinished != nil && state.work.postponed.updateValue(transfer, forKey: transfer.id) != nil
     }
     self.wake()
+    guard let unfinished, !wasPostponed else { return }
+    await self.copy.completion.wait(for: unfinished)
+    self.state.withLock { state in
+      if let transfer = state.work.postponed.removeValue(forKey: transfer.id) {
+        state.work.add(transfer, isUrgent: true)
+      }
+    }
+    self.wake()
+  }
+
+  /// - Returns: the copied version; nil if no content was copied.
+  private func copyOrCheck(_ transfer: OfflineWork.Transfer) async throws -> UInt64? {
+    do {
+      guard transfer.needsContent else {
+        _ = try await self.live.read(transfer.place, count: 1)
+        return nil
+      }
+      let version = try await self.copyContent(transfer)
+      self.state.withLock { _ = $0.tooLarge.remove(transfer.id) }
+      return version
+    } catch  where Self.isRefusal(error) && (transfer.replacesCopy || !transfer.needsContent) {
+      // The permission may have been lost in a recovery.
+      try await self.recoveryCheck.checkClusters()
+      throw error
+    }
   }
 
   /// Copies the newest version of a file.
@@ -327,7 +417,13 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     let file = try await self.live.open(transfer.place, writes: false, creation: nil)
     do {
       let info = file.infoAtOpening
-      if info.id == transfer.id { try await self.copyContent(of: file, info) }
+      if info.id == transfer.id {
+        guard self.copy.completion.isWhole(info, replacesCopy: transfer.replacesCopy) else {
+          throw NotWhole(info: info)
+        }
+        try await self.recoveryCheck.check(info)
+        try await self.copyContent(of: file, info)
+      }
       await file.close()
       return info.id == transfer.id ? info.version : nil
     } catch {
@@ -352,7 +448,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       while writer.byteCount < info.size {
         let count = Int(min(info.size - writer.byteCount, UInt64(MountLimits.transferByteCountMax)))
         let part = try await file.read(at: writer.byteCount, count: count, since: nil)
-        guard part.info.version == info.version, !part.bytes.isEmpty, part.bytes.count <= count else {
+        guard part.info.isSameVersion(as: info), !part.bytes.isEmpty, part.bytes.count <= count else {
           throw FileChanged()
         }
         try await LocalFile.onThread { try writer.append(part.bytes) }
@@ -369,6 +465,23 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   // MARK: Results
 
+  /// Sets the copies aside if a recovery was detected, and begins again.
+  ///
+  /// - Returns: whether work can continue.
+  private func setAsideIfNeeded() async -> Bool {
+    guard self.state.withLock({ $0.mustSetAside }) else { return true }
+    self.state.withLock { ($0.fileCounts.missingCount, $0.upToDateAt) = ($0.fileCounts.fileCount, nil) }
+    if self.state.withLock({ $0.work.isTransferring }) { return false }
+    do { try await LocalFile.onThread { try self.copy.setAside() } } catch {
+      self.note("\(self.copy.root): copying has stopped, because the kept files cannot be set aside: \(error)")
+      return false
+    }
+    self.note("\(self.copy.root): a cluster was recovered; the kept files are compared with the domain")
+    self.state.withLock { ($0.work, $0.mustSetAside) = (OfflineWork(), false) }
+    self.addScan(of: self.copy.root)
+    return true
+  }
+
   /// Removes unused files when everything is copied.
   private func finishRound() async {
     if self.state.withLock({ $0.work.needsCleanup }) {
@@ -383,7 +496,14 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     } else {
       await self.cleanUp()
     }
-    self.state.withLock { $0.upToDateAt = .now }
+    let advice = self.status.setAsideAdvice
+    if let advice, advice != self.state.withLock({ $0.loggedSetAsideAdvice }) {
+      self.note("\(self.copy.root): \(advice)")
+    }
+    self.state.withLock { state in
+      state.loggedSetAsideAdvice = advice
+      if state.work.waitingCount == 0 { state.upToDateAt = .now }
+    }
   }
 
   /// - Returns: whether anything was removed.
@@ -396,7 +516,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     }
     do {
       let fileCounts = try await LocalFile.onThread { try self.copy.removeUnused(abandoning: abandoned) }
-      self.state.withLock { $0.fileCounts = fileCounts }
+      defer { self.state.withLock { $0.fileCounts = fileCounts } }
+      try await LocalFile.onThread { try self.setAsideReview.run() }
       return fileCounts.removedCount > 0
     } catch {
       self.noteFailure(error, self.copy.root)

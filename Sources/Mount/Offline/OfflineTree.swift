@@ -111,7 +111,8 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
   package func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> File {
     if writes || creation != nil {
       return try await self.change {
-        File(try await $0.open(path, writes: writes, creation: creation), self.reachability, writes: true)
+        File(
+          try await $0.open(path, writes: writes, creation: creation), self.reachability, writing: self.copy.completion)
       }
     }
     return try await self.openForReading(path, after: nil)
@@ -126,7 +127,9 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
         } else {
           try await self.live.open(path, writes: writes, creation: nil)
         }
-      return File(file, self.reachability, writes: writes, usesLocks: former.requiresLiveFile)
+      return File(
+        file, self.reachability, writing: writes ? self.copy.completion : nil, usesLocks: former.requiresLiveFile,
+        firstInfo: former.firstInfo)
     }
   }
 
@@ -139,7 +142,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
         } else {
           try await live.open(path, writes: false, creation: nil)
         }
-      guard Task.isCancelled else { return File(file, reachability, writes: false) }
+      guard Task.isCancelled else { return File(file, reachability, writing: nil) }
       // The mount uses the copy instead.
       await file.close()
       throw CancellationError()

@@ -19,6 +19,8 @@ struct OfflineWork: Sendable {
     var id: FileID
     /// Whether the copy lacks the newest content. Otherwise, only the permission is checked.
     var needsContent: Bool
+    /// Whether the copy has other content under this name.
+    var replacesCopy = false
     /// How often the file changed while it was being copied.
     var interruptionCount = 0
   }
@@ -34,6 +36,8 @@ struct OfflineWork: Sendable {
   private var order: [FileID] = []
   /// The files that are being copied.
   private var active: Set<FileID> = []
+  /// Files that a program is still writing. They do not delay a cleanup.
+  var postponed: [FileID: Transfer] = [:]
   /// Changed contents that are not copied yet, by the version after the change.
   private var changedContents: [FileID: UInt64] = [:]
   /// Files of which only attributes were changed, by the version after the change.
@@ -44,7 +48,10 @@ struct OfflineWork: Sendable {
   var needsCleanup = false
 
   /// Number of files whose newest content is not in the copy yet.
-  var waitingCount: Int { self.transfers.values.count { $0.needsContent } + self.active.count }
+  var waitingCount: Int {
+    self.active.union(self.postponed.keys).union(self.transfers.values.filter(\.needsContent).map(\.id)).count
+  }
+  var isTransferring: Bool { !self.active.isEmpty }
   var isIdle: Bool { self.listings.isEmpty && self.transfers.isEmpty && self.active.isEmpty }
 
   // MARK: Directories

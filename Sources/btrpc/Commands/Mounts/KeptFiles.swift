@@ -19,6 +19,7 @@ struct KeptFiles: Sendable {
   private let context: ReadcapContext
   private let keys: PrincipalKeys
   private let directory: String
+  private let rescueCommand: String
 
   init(_ path: RemotePath, in profile: Profile) throws {
     guard let caller = profile.caller else {
@@ -31,22 +32,80 @@ struct KeptFiles: Sendable {
     let names = [profile.root.domain.description, caller.credential.path.description, self.root.description]
     let digest = Digest32(sha256: Array(names.joined(separator: "\0").utf8))
     self.directory = "\(MountFolder.stateDirectory)/kept/\(digest.description.prefix(32))"
+    let base = profile.directory.hasPrefix("/") ? "" : FileManager.default.currentDirectoryPath + "/"
+    self.rescueCommand = [
+      "btrpc", "--profile", base + profile.directory, "mount", "--rescue", self.root.description, "--to", "rescued",
+    ].map(ShellWord.quoted).joined(separator: " ")
   }
 
-  /// Opens the copies for a mount, or creates an empty store for them.
-  func open(byteCountMax: UInt64, at mountFolder: MountFolder) async throws -> OfflineCopy {
+  /// Opens the copies for a mount, or creates an empty store for them. Sets them aside if a cluster was recovered.
+  ///
+  /// - Throws: if the directory cannot be listed, unless no process can be reached and there are copies to show.
+  func open(byteCountMax: UInt64, at mountFolder: MountFolder, _ client: Client) async throws -> OfflineCopy {
+    var failure: BlocktreeError?
+    do { try await MountCommand.requireMountable(self.root, client) } catch let error as BlocktreeError {
+      failure = error
+    }
+    let isReachable = failure?.code != .unavailable && failure?.code != .deadlineExceeded
+    var quick = client
+    quick.timeout = OfflineRecoveryCheck.timeout
+    let recoveryTime = isReachable ? await quick.recoveryTime(of: 1, storing: .root) : 0
+    let copy = try await self.openCopy(byteCountMax: byteCountMax, at: mountFolder, recoveryTime: recoveryTime)
+    do {
+      if isReachable { try await OfflineRecoveryCheck(copy.store, asking: client).checkClusters() }
+    } catch is OfflineRecoveryCheck.Recovered {
+      try await LocalFile.onThread { try copy.setAside() }
+    }
+    self.tellOfSetAside(copy.store.setAsideCopies)
+    guard let failure else { return copy }
+    if failure.reason == .permissionDenied || failure.reason == .credentialRefused {
+      try await LocalFile.onThread { try copy.removeAll() }
+    }
+    guard !isReachable, try await !LocalFile.onThread({ copy.isEmpty }) else { throw failure }
+    self.tell("no process can be reached; the folder shows the kept files")
+    return copy
+  }
+
+  private func tellOfSetAside(_ copies: [SetAsideCopy]) {
+    if copies.contains(where: \.isReadable) {
+      self.tell(
+        "a cluster was restored or recovered; kept files that the domain lacks are set aside; to get them, run: "
+          + self.rescueCommand)
+    }
+    if !copies.allSatisfy(\.isReadable) {
+      self.tell(
+        "files that were kept with your former keys are set aside; to get them, run: btrpc --profile FORMER_PROFILE "
+          + "mount --rescue \(ShellWord.quoted(self.root.description)) --to rescued")
+    }
+  }
+
+  private func tell(_ text: String) { CommandOutput.printError(Terminal.escaped("btrpc: \(self.root): \(text)")) }
+
+  private func openCopy(byteCountMax: UInt64, at mountFolder: MountFolder, recoveryTime: UInt64) async throws
+    -> OfflineCopy
+  {
     let parent = "\(MountFolder.stateDirectory)/kept"
     do {
       try FileManager.default.createDirectory(atPath: parent, withIntermediateDirectories: true)
     } catch {
       throw CommandFailure("\(parent): this directory for kept files cannot be created")
     }
-    let store = try await self.waitingForLock {
-      try OfflineStore(
+    return try await self.waitingForLock {
+      let store = try OfflineStore(
         self.directory, keys: self.keys, context: self.context,
-        space: OfflineSpace(byteCountMax: byteCountMax), mountPoint: mountFolder.path)
+        space: OfflineSpace(byteCountMax: byteCountMax), mountPoint: mountFolder.path, recoveryTime: recoveryTime)
+      let copy = OfflineCopy(store, of: self.root, rescueCommand: self.rescueCommand)
+      try copy.upgrade()
+      return copy
     }
-    return OfflineCopy(store, of: self.root)
+  }
+
+  /// Works while the directory is mounted, and without a connection.
+  func setAsideCopies() throws -> [SetAsideCopy] {
+    guard FileManager.default.fileExists(atPath: self.directory) else {
+      throw CommandFailure("\(self.root) is not kept on this machine; name the directory that was mounted with --keep")
+    }
+    return try SetAsideCopy.all(in: self.directory, keys: self.keys, context: self.context)
   }
 
   func remove() async throws { try await self.waitingForLock { try OfflineStore.remove(self.directory) } }
@@ -69,19 +128,5 @@ struct KeptFiles: Sendable {
 
   private static func isMounted(_ folder: String) throws -> Bool {
     try FUSEMount.list(ofType: DomainMount.type).contains { $0.path.utf8.elementsEqual(folder.utf8) }
-  }
-
-  /// Checks that the folder can be mounted without a connection.
-  ///
-  /// - Parameter error: why the directory could not be listed. If the domain refused access, the copies are removed.
-  /// - Throws: `error` if the copies must not be shown, or do not exist.
-  static func requireUsable(_ copy: OfflineCopy, after error: any Error) async throws {
-    guard let failure = error as? BlocktreeError else { throw error }
-    if failure.reason == .permissionDenied || failure.reason == .credentialRefused {
-      try await LocalFile.onThread { try copy.removeAll() }
-      throw error
-    }
-    let isUnreachable = failure.code == .unavailable || failure.code == .deadlineExceeded
-    guard isUnreachable, try await !LocalFile.onThread({ copy.isEmpty }) else { throw error }
   }
 }

@@ -20,6 +20,7 @@ package struct MountCommand: AsyncParsableCommand {
                   [--keep [--keep-size <size>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
                   [--local-users [--suid] [--dev]] <path> <folder>
       btrpc mount --forget <path>
+      btrpc mount --rescue <path> --to <folder>
       btrpc mount --list
       btrpc mount --status <folder>
       """,
@@ -62,7 +63,8 @@ package struct MountCommand: AsyncParsableCommand {
 
       With --keep, the mount copies all files to this machine's disk, encrypted, and copies changes at once. While no \
       process can be reached, the folder shows these copies, read-only. They stay on the disk for the next mount with \
-      --keep, until --forget removes them.
+      --keep, until --forget removes them. After a recovery or a restoration, copies that the domain lacks are set \
+      aside, and --rescue moves them to a folder.
 
       --status shows the calls that programs have made on a folder, how long they took, and which are waiting now.
 
@@ -116,6 +118,18 @@ package struct MountCommand: AsyncParsableCommand {
     help: ArgumentHelp("Remove the copies that --keep has made on this machine.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var forgottenPath: RemotePath?
+
+  @Option(
+    name: .customLong("rescue"),
+    help: ArgumentHelp("Get the copies that --keep has set aside after a recovery.", valueName: "path"),
+    completion: RemotePath.completion, transform: RemotePath.parse)
+  var rescuedPath: RemotePath?
+
+  @Option(
+    name: .customLong("to"),
+    help: ArgumentHelp("With --rescue: a new or empty folder for the files.", valueName: "folder"),
+    completion: .directory)
+  var rescueFolder: String?
 
   @Flag(name: .customLong("async"), help: "Let programs close files before their data is stored.")
   var closesBeforeStoring = false
@@ -184,7 +198,11 @@ package struct MountCommand: AsyncParsableCommand {
   package init() {}
 
   package func validate() throws {
-    if self.forgottenPath != nil {
+    if self.rescuedPath != nil || self.rescueFolder != nil {
+      guard self.rescuedPath != nil, self.rescueFolder != nil, self.path == nil, self.forgottenPath == nil, !self.list,
+        self.statusFolder == nil, !self.keepsFiles
+      else { throw ValidationError("--rescue takes the directory of the domain, and --to a folder of this machine.") }
+    } else if self.forgottenPath != nil {
       guard self.path == nil, !self.list, self.statusFolder == nil, !self.keepsFiles else {
         throw ValidationError("--forget takes only the directory of the domain.")
       }
@@ -219,6 +237,10 @@ package struct MountCommand: AsyncParsableCommand {
     if let statusFolder { return try await MountStatusReport(of: statusFolder).print(asJSON: self.options.json) }
     if let forgottenPath {
       return try await KeptFiles(forgottenPath, in: self.options.loadProfile()).remove()
+    }
+    if let rescuedPath, let rescueFolder {
+      let copies = try KeptFiles(rescuedPath, in: self.options.loadProfile()).setAsideCopies()
+      return try await KeptFilesRescue(copies: copies, folder: rescueFolder).run(asJSON: self.options.json)
     }
     guard let path, let folder else { return try self.printList() }
     guard !self.storesLocalOwners || geteuid() == 0 else {
@@ -261,23 +283,20 @@ package struct MountCommand: AsyncParsableCommand {
     var configuration = self.options.clientConfiguration
     configuration.keepsReplacedFiles = true
     configuration.minimumAgeForTrash = DomainMount.minimumAgeForTrash
-    let kept =
-      self.keepsFiles
-      ? try await KeptFiles(path, in: profile).open(
-        byteCountMax: self.keepSize ?? UInt64(KeptFiles.defaultSizeLimitGibibytes) << 30, at: mountFolder) : nil
+    let keptFiles = self.keepsFiles ? try KeptFiles(path, in: profile) : nil
     // Test the connection first, so that the user learns at once if no process can be reached.
-    try await withClient(profile, configuration: configuration) { client in
-      try await withErrorPath(path.text) {
+    let kept = try await withClient(profile, configuration: configuration) { client in
+      try await withErrorPath(path.text) { () -> OfflineCopy? in
         if self.decryptsLocally {
           _ = try await SealedDirectory(client, root).list(root)
-        } else {
-          do { _ = try await client.listPage(path.text, count: 1) } catch {
-            guard let kept else { throw error }
-            try await KeptFiles.requireUsable(kept, after: error)
-            CommandOutput.printError(
-              Terminal.escaped("btrpc: \(path.text): no process can be reached; the folder shows the kept files"))
-          }
+          return nil
         }
+        guard let keptFiles else {
+          try await Self.requireMountable(root, client)
+          return nil
+        }
+        return try await keptFiles.open(
+          byteCountMax: self.keepSize ?? UInt64(KeptFiles.defaultSizeLimitGibibytes) << 30, at: mountFolder, client)
       }
     }
     if self.decryptsLocally, !self.readOnly {
@@ -306,6 +325,15 @@ package struct MountCommand: AsyncParsableCommand {
     try await withClient(profile, configuration: patient) { client in
       try await client.onEventLoop { try await mount.run(client, note: note, ready: ready) }
     }
+  }
+
+  /// Checks that the user may list a directory. The root of a mount cannot be a symbolic link.
+  static func requireMountable(_ directory: TreePath, _ client: Client) async throws {
+    let path = directory.description
+    _ = try await client.listPage(path, count: 1)
+    guard (try? await client.stat(path, followsLink: false))?.type == .symbolicLink else { return }
+    let target = try await client.readSymbolicLink(path)
+    throw CommandFailure("\(path) is a symbolic link to \(target); mount that directory instead")
   }
 
   /// The maximum number of folders that the warning names.

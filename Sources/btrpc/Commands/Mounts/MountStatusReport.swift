@@ -41,6 +41,9 @@ package struct MountStatusReport {
     }
   }
 
+  /// The number of files whose newest content `--keep` has not copied yet.
+  var uncopiedFileCount: Int { self.status.offline?.waitingFileCount ?? 0 }
+
   func print(asJSON: Bool) throws {
     if asJSON { return try JSONOutput.print(self.status) }
     for line in self.lines { try CommandOutput.printLine(line) }
@@ -81,6 +84,7 @@ package struct MountStatusReport {
     if status.tooLargeFileCount > 0 {
       lines.append("\(status.tooLargeFileCount) files are not kept, because there is not enough space")
     }
+    if let advice = status.setAsideAdvice { lines.append(Terminal.escaped(advice)) }
     return lines
   }
 

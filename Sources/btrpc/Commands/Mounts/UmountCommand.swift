@@ -43,7 +43,12 @@ package struct UmountCommand: AsyncParsableCommand {
     for folder in self.folders {
       do {
         if way == .whenUnused { try Self.waitUntilStored(folder) }
+        let status = way == .whenUnused ? try? await MountStatusReport(of: folder) : nil
         try await FUSEMount.unmount(folder, ofType: DomainMount.type, way)
+        if let count = status?.uncopiedFileCount, count > 0 {
+          CommandOutput.printError(
+            Terminal.escaped("btrpc: warning: \(folder): \(count) files were still to be copied to this machine"))
+        }
       } catch {
         CommandOutput.printError(ErrorText.line(for: error))
         hasFailed = true
