@@ -295,7 +295,7 @@ let package = Package(
       ], path: "Tests/Cluster", swiftSettings: testSettings),
     // The program through which the scenarios in Tests/Clients use the Swift client.
     .executableTarget(
-      name: "ClientDriver", dependencies: ["BlocktreeClient"], path: "Tests/ClientDriver", swiftSettings: strict),
+      name: "ClientDriver", dependencies: ["BlocktreeClient"], path: "Tests/ClientDriver", swiftSettings: directing),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
     module("FilePromises", ["BlocktreeClient"], path: "Tests/FilePromises", settings: directing),
     // A table of the permissions for each call, tested in one domain of whole nodes.

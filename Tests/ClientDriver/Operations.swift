@@ -41,7 +41,10 @@ final class Operations: Sendable {
     case "append": try await client.write(bytes, to: path, .append)
     case "upload": _ = try await client.upload(fromFile: file, to: path)
     case "stream": try await self.stream(FileHandle(forReadingFrom: URL(filePath: file)), to: path, request, exchange)
-    case "download": _ = try await client.download(path, toFile: file)
+    case "download":
+      let target = try FileHandle(forWritingTo: URL(filePath: file))
+      defer { try? target.close() }
+      _ = try await client.download(path, toDescriptor: target.fileDescriptor)
     case "workers":
       try await withThrowingDiscardingTaskGroup { group in
         for path in request.paths ?? [] { group.addTask { try await client.write(Array(path.utf8), to: path) } }

@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import select
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +12,7 @@ from typing import Any
 
 from domains import Domain, ProxiedDomain, ReplicatedDomain
 from driver import Driver, Request
-from expectations import eventually, expect, expect_equal
+from expectations import HANG_SECONDS, eventually, expect, expect_equal
 from scene import Scene
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -136,8 +137,7 @@ def lost_answer_appends_once(scene: Scene, client: Driver) -> None:
     client.do("append", scene.file, text="a")
     change = without_answer(scene, client, lambda: scene.content(scene.file) == b"ab", "append", scene.file, text="b")
     scene.domain.proxy.cut()
-    if change.error():
-        change.fails(may_be_done=True)
+    change.succeeds()
     expect_equal(scene.content(scene.file), b"ab")
 
 
@@ -158,6 +158,7 @@ def changes_survive_the_leader(scene: Scene, client: Driver) -> None:
                 client.do("rename", f"{folder}/new", to=f"{folder}/file")
                 client.do("write", f"{folder}/gone", text="")
                 client.do("remove", f"{folder}/gone")
+                client.do("append", scene.file, text=f"{folder}/file\n")
                 files.append(f"{folder}/file")
                 is_working.set()
         finally:
@@ -171,8 +172,9 @@ def changes_survive_the_leader(scene: Scene, client: Driver) -> None:
             scene.domain.kill_leader()
         finally:
             is_killed.set()
-    for files in results:
-        expect_equal(scene.content(*files), content * len(files))
+    stored = sorted(file for files in results for file in files)
+    expect_equal(scene.content(*stored), content * len(stored))
+    expect_equal(sorted(scene.content(scene.file).decode().split()), stored)
 
 
 @scenario(ReplicatedDomain)
@@ -208,7 +210,7 @@ def overtaken_upload_succeeds(scene: Scene, client: Driver) -> None:
 
 def connect_impatiently(scene: Scene) -> Driver:
     """A client with a session, and with a timeout that is short enough to wait for."""
-    client = scene.connect(timeout=2)
+    client = scene.connect(timeout=3)
     eventually("the client has a session", lambda: not client.start("write", scene.file, text="").error())
     return client
 
@@ -296,6 +298,38 @@ def interrupted_stream_is_whole_or_fails(scene: Scene, client: Driver) -> None:
 @scenario(ReplicatedDomain)
 def stream_to_a_killed_leader_is_whole_or_fails(scene: Scene, client: Driver) -> None:
     check_interrupted_stream(scene, client, 5 * MIB, scene.domain.kill_leader)
+
+
+def check_interrupted_download(scene: Scene, client: Driver, interrupt: Callable[[], None]) -> Request:
+    """Holds up a download at a pipe. A download that succeeds must deliver the original content."""
+    _, content = scene.source(24 * MIB)
+    scene.put(scene.file, content)
+    path = scene.folder / "pipe"
+    os.mkfifo(path)
+    with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as pipe:
+        download = client.start("download", scene.file, file=str(path))
+        received = bytearray()
+        while select.select([pipe], [], [], HANG_SECONDS)[0] and (data := pipe.read(64 * KIB)):
+            if not received:
+                interrupt()
+            received += data
+    expect_equal(bytes(received), content[: len(received)] if download.error() else content)
+    return download
+
+
+@scenario(ReplicatedDomain)
+def download_survives_the_leader(scene: Scene, client: Driver) -> None:
+    check_interrupted_download(scene, client, scene.domain.kill_leader).succeeds()
+
+
+@scenario()
+def download_does_not_mix_versions(scene: Scene, client: Driver) -> None:
+    def interrupt() -> None:
+        scene.put(scene.file, b"shorter")
+        scene.domain.proxy.cut()
+
+    if (download := check_interrupted_download(scene, client, interrupt)).error():
+        download.fails("CONFLICT")
 
 
 # Trash, conditional writes and locks
@@ -404,7 +438,7 @@ def watch_reports_changes_of_an_outage(scene: Scene, client: Driver) -> None:
 @scenario(ReplicatedDomain)
 def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> None:
     scene.put(scene.file, FORMER)
-    lock(client, scene.file)
+    held = lock(client, scene.file)
     watch = client.start("watch", scene.directory)
     watch.events("watching")
     scene.host(client)
@@ -412,6 +446,7 @@ def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> N
     client.do("mkdir", scene.file + "-new")
     watch.events("changed")
     client.start("lock", scene.file).fails("LOCKED")
+    unlock(held)
     eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
 
 
@@ -446,8 +481,8 @@ def busy_service_refuses_messages_and_loses_none(scene: Scene, client: Driver) -
 @scenario()
 def failed_calls_leave_the_service_running(scene: Scene, client: Driver) -> None:
     scene.host(client)
-    for text, reason in [("large", "MESSAGE_REFUSED"), ("refuse", "MESSAGE_REFUSED")]:
-        client.start("call", "/", service=scene.service, text=text).fails(reason, may_be_done=None)
+    for text in ["large", "refuse"]:
+        client.start("call", "/", service=scene.service, text=text).fails("MESSAGE_REFUSED", may_be_done=None)
     client.start("call", "/", service=scene.service, text="x" * (MIB + 1)).fails("TOO_LARGE")
     expect_equal(client.do("call", "/", service=scene.service, text="x" * MIB), "x" * MIB)
 

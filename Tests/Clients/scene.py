@@ -61,7 +61,7 @@ class Scene(contextlib.ExitStack):
 
     def expect_download(self, client: Driver, path: str, content: bytes) -> None:
         copy = self.folder / "copy"
-        copy.unlink(missing_ok=True)
+        copy.write_bytes(b"")
         client.do("download", path, file=str(copy))
         expect_equal(copy.read_bytes(), content)
 

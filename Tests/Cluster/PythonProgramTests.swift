@@ -18,41 +18,6 @@ struct PythonProgramTests {
     return try Program(Self.python, arguments, environment: settings.merging(environment) { _, own in own })
   }
 
-  private static func start(_ check: String, _ profile: String) throws -> Program {
-    try self.start([Built.package.appending(path: "Tests/Interop/python/failover.py").path(), profile, check])
-  }
-
-  @Test(
-    "a Python program goes on when the leader is killed, loses nothing, and does nothing twice",
-    arguments: ["upload", "interrupted", "download", "changes"])
-  func failover(check: String) async throws {
-    try await DaemonCluster.with(3) { cluster in
-      let program = try Self.start(check, cluster.profileDirectory)
-      // The program is in the middle of its work, and goes on when its input ends.
-      try #require(await program.line() != nil, "\(program.errors)")
-      await cluster.kill(try await cluster.leader())
-      let end = try await program.end()
-      #expect(end.status == 0 && end.lines.last == "ok", "\(end)")
-    }
-  }
-
-  @Test("a Python program follows redirects to the processes of a directory")
-  func redirects() async throws {
-    try await DaemonCluster.with(1) { cluster in
-      // Make the profile before the directory has processes, so that it names none of them.
-      let profile = try await cluster.addUser("/ann").directory
-      try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
-      try await cluster.add(1, to: "/site")
-      try await cluster.withClient { _ = try await $0.makeDirectory("/site/ann", mode: 0o777) }
-      let end = try await Self.start("redirects", profile).end()
-      #expect(end.status == 0 && end.lines.last == "ok", "\(end)")
-      try await cluster.withClient { client in
-        let info = try await client.stat("/site/ann/generator")
-        #expect(info.id.generation == 2 && info.owner == "/ann")
-      }
-    }
-  }
-
   /// Makes a loop over `range` print a line after its first round, and wait for the end of the input before its last.
   private static let heldLoop = """
     import builtins, sys
