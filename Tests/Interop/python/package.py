@@ -13,7 +13,7 @@ import threading
 
 import blocktree
 import grpc
-from blocktree._cluster import Connection
+from blocktree._connection import Connection
 from blocktree._router import Router
 from blocktree._stubs import FollowingChannel
 from blocktree._watch import watch
@@ -127,7 +127,7 @@ def raises_typed_errors(scene):
         fails(blocktree.AlreadyExists, "ALREADY_EXISTS", domain.write, "/errors/a", b"", create=True)
         fails(blocktree.AlreadyExists, "ALREADY_EXISTS", domain.rename, "/errors/a", "/errors/b", replace=False)
         fails(blocktree.PermissionDenied, "PERMISSION_DENIED", alice.read, "/errors/a")
-        fails(blocktree.Error, "NOT_EMPTY", domain.remove, "/errors")
+        fails(blocktree.NotEmpty, "NOT_EMPTY", domain.remove, "/errors")
         same(fails(blocktree.Error, "INVALID_PATH", domain.stat, "relative").metadata["rule"], "notAbsolute")
         domain.rename("/errors/a", "/errors/b")
         domain.remove("/errors/b")
@@ -359,7 +359,7 @@ def main():
     with blocktree.connect(sys.argv[1]) as domain:
         domain.write("/exiting", b"text")
         with domain.open("/exiting") as file:
-            cycle = [file.raw._call]
+            cycle = [file.raw._call._call]
     cycle.append(cycle)
     is_held = threading.Event()
     threading.Thread(target=hold, args=[cycle[0]._state.condition, is_held], daemon=True).start()

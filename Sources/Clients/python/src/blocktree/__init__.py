@@ -14,16 +14,33 @@ import atexit
 import gc
 
 from ._domain import Domain, connect
-from ._errors import AlreadyExists, Error, NotFound, PermissionDenied, Unavailable, error_info
+from ._errors import (
+    AlreadyExists,
+    Error,
+    IsADirectory,
+    NotADirectory,
+    NotEmpty,
+    NotFound,
+    PermissionDenied,
+    Unavailable,
+    error_info,
+)
+from ._lock import Lock
 from ._messages import Message, Refusal
+from ._pending import PendingFile
 from ._profile import Profile, tls_name
 
 __all__ = [
     "AlreadyExists",
     "Domain",
     "Error",
+    "IsADirectory",
+    "Lock",
     "Message",
+    "NotADirectory",
+    "NotEmpty",
     "NotFound",
+    "PendingFile",
     "PermissionDenied",
     "Profile",
     "Refusal",

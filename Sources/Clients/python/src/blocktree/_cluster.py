@@ -3,16 +3,19 @@
 
 from __future__ import annotations
 
+import os
 import random
-import threading
 import time
+import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple, TypeVar
+from typing import TypeVar
 
 import grpc
 
+from ._connection import Connection, Method
 from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, was_not_sent
+from ._fork import GUARD
 from ._paths import parent
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -30,17 +33,9 @@ ELECTION_PAUSE_MAX = 0.1
 # A cluster drops sessions that were unused for a long time.
 SESSION_LIFETIME = 600.0
 PROCESS_COUNT_MAX = 64
-
-
-class Method(NamedTuple):
-    """A call of the schema, as generated stubs describe it."""
-
-    #: The method of grpc.Channel: "unary_unary", "unary_stream", "stream_unary" or "stream_stream".
-    kind: str
-    name: str
-    serialize: Callable[[Any], bytes]
-    parse: Callable[[bytes], Any]
-
+# A connection carries 256 calls, or 32 of an anonymous caller. The rest is for threads that choose it at the same time.
+CALL_COUNT_MAX, ANONYMOUS_CALL_COUNT_MAX = 200, 24
+CONNECTION_COUNT_MAX = 64
 
 FILES = "/blocktree.v1.FilesystemService/"
 OPEN_SESSION = Method(
@@ -63,21 +58,6 @@ FIND = Method(
 )
 
 
-class Connection:
-    """A channel, and the methods that generated stubs would create for it."""
-
-    def __init__(self, channel: grpc.Channel) -> None:
-        self.channel = channel
-        self._calls: dict[str, Any] = {}
-
-    def call(self, method: Method) -> Any:
-        call = self._calls.get(method.name)
-        if call is None:
-            make = getattr(self.channel, method.kind)
-            call = self._calls[method.name] = make(method.name, method.serialize, method.parse)
-        return call
-
-
 class Process:
     """A process at one of its addresses."""
 
@@ -85,34 +65,44 @@ class Process:
         self.path = path
         self.address = address
         self._profile = profile
-        self._lock = threading.Lock()
-        self._connection: Connection | None = None
+        self._connections: list[Connection] = []
+        self._dropped: weakref.WeakSet[Connection] = weakref.WeakSet()
         self._is_closed = False
 
     @property
     def connection(self) -> Connection:
-        connection = self._connection
-        if connection is None:
-            with self._lock:
-                connection = self._connection
-                if self._is_closed:
-                    raise make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED")
-                if connection is None:
-                    connection = self._connection = Connection(self._profile.channel(self.path, self.address))
-        return connection
+        """A connection that has room for another call."""
+        limit = ANONYMOUS_CALL_COUNT_MAX if self._profile.is_anonymous else CALL_COUNT_MAX
+        with GUARD.lock:
+            if self._is_closed:
+                raise make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED")
+            if self._connections and self._connections[0].is_inherited:
+                self._connections = []
+            for connection in self._connections:
+                if connection.call_count < limit:
+                    return connection
+            if GUARD.is_grpc_broken:
+                message = "gRPC cannot work after this fork; unset GRPC_ENABLE_FORK_SUPPORT"
+                raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FORKED")
+            if len(self._connections) == CONNECTION_COUNT_MAX:
+                message = f"{limit * CONNECTION_COUNT_MAX} calls are running; close some files or watches"
+                raise make_error(message, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT_REACHED")
+            self._connections.append(Connection(self._profile.channel(self.path, self.address)))
+            return self._connections[-1]
 
-    def drop(self, connection: Connection | None) -> None:
+    def drop(self, connection: Connection) -> None:
         """Makes the next call open a new connection. Does not close this one, because other calls may use it."""
-        with self._lock:
-            if self._connection is connection:
-                self._connection = None
+        with GUARD.lock:
+            if connection in self._connections:
+                self._connections.remove(connection)
+                self._dropped.add(connection)
 
     def close(self) -> None:
-        with self._lock:
-            connection, self._connection = self._connection, None
+        with GUARD.lock:
+            connections, self._connections = [*self._connections, *self._dropped], []
             self._is_closed = True
-        if connection:
-            connection.channel.close()
+        for connection in connections:
+            connection.close()
 
 
 def unanswered(directory: str, processes: Sequence[Process], error: Error) -> Error:
@@ -149,11 +139,13 @@ class Patience:
 class Session:
     """Numbers operations, so that the cluster applies each only once, even after retries."""
 
-    __slots__ = ("id", "sequence", "last_use")
+    __slots__ = ("id", "sequence", "last_use", "pid")
 
     def __init__(self, id: bytes) -> None:
         self.id = id
         self.sequence = 0
+        # The child of a fork needs its own sessions: it would repeat the numbers of its parent.
+        self.pid = os.getpid()
         self.last_use = time.monotonic()
 
 
@@ -165,7 +157,6 @@ class Cluster:
         self._profile = profile
         #: In the order of attempts. The process that has answered last comes first.
         self._processes: tuple[Process, ...] = ()
-        self._lock = threading.Lock()
         # One session for each running operation, because a number far below the highest one of its session is refused.
         self._sessions: list[Session] = []
         self._has_served = False
@@ -178,7 +169,7 @@ class Cluster:
         """Adds an address of a process."""
         if parent(path) != self.directory:
             return
-        with self._lock:
+        with GUARD.lock:
             known = {(process.path, process.address): process for process in self._processes}
             named = [
                 known.get((path, address)) or Process(self._profile, path, address) for address in addresses if address
@@ -192,7 +183,13 @@ class Cluster:
 
     # Calls
 
-    def call(self, send: Callable[[Connection, float], Answer], patience: Patience, is_repeatable: bool) -> Answer:
+    def preferring(self, first: str) -> Sequence[Process]:
+        """The processes in the order of attempts, beginning with the one that has the path `first`."""
+        return sorted(self._processes, key=lambda process: process.path != first) if first else self._processes
+
+    def call(
+        self, send: Callable[[Connection, float], Answer], patience: Patience, is_repeatable: bool, first: str = ""
+    ) -> Answer:
         """Makes a call, and repeats it until a process of the cluster has answered it.
 
         `send` gets a connection, and the seconds that are left. `is_repeatable` tells whether a request can be sent
@@ -205,14 +202,14 @@ class Cluster:
         refusal_count = 0
         error: Error | None = None
         while True:
-            process = next((process for process in self._processes if process not in asked), None)
+            process = next((process for process in self.preferring(first) if process not in asked), None)
             if process is None:
                 if error is None:
                     error = make_error(f"no process of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
                     error._is_unreachable = True
                     raise error
                 if refusal_count == len(asked):
-                    raise self._refusal()
+                    raise self._outcome(self._refusal(), may_be_done)
                 if pause > patience.left or (time.monotonic() > first_end and not self._has_served):
                     raise self._outcome(error, may_be_done)
                 time.sleep(pause * random.uniform(0.5, 1))
@@ -220,7 +217,10 @@ class Cluster:
                 asked.clear()
                 refusal_count = 0
                 continue
-            connection = process.connection
+            try:
+                connection = process.connection
+            except Error as failure:
+                raise self._outcome(failure, may_be_done) from None
             begin = time.monotonic()
             try:
                 answer = send(connection, patience.end - begin)
@@ -251,7 +251,10 @@ class Cluster:
                 if not error.reason:
                     process.drop(connection)
                     # Processes only end the connection of a caller whose certificate is not valid.
-                    self._profile.check_credential()
+                    try:
+                        self._profile.check_credential()
+                    except Error as failure:
+                        raise self._outcome(failure, may_be_done or not was_not_sent(error)) from None
                     refusal_count += is_refusal(error)
                 if not was_not_sent(error) and error.reason not in UNDONE:
                     may_be_done = True
@@ -280,7 +283,7 @@ class Cluster:
 
     def _served(self, process: Process) -> None:
         self._has_served = True
-        with self._lock:
+        with GUARD.lock:
             others = [other for other in self._processes if other is not process]
             self._processes = (process, *others)
         self._learn_members(process)
@@ -290,14 +293,14 @@ class Cluster:
         request = discovery.FindRequest(scope=self.directory, service="filesystem", kind=discovery.FIND_KIND_CONTAINED)
         try:
             found = process.connection.call(FIND)(request, timeout=5).found
-        except grpc.RpcError:
+        except (grpc.RpcError, Error):
             return  # The result is needed only after a failure.
         if found.directory != self.directory:
             return
         for member in found.processes:
             self.learn(member.path, member.addresses)
         members = {process.path, *(member.path for member in found.processes)}
-        with self._lock:
+        with GUARD.lock:
             self._processes = tuple(known for known in self._processes if known.path in members)
 
     # Operations
@@ -312,7 +315,7 @@ class Cluster:
             session = self._sessions.pop()
         except IndexError:
             session = None
-        if session is None or time.monotonic() - session.last_use > SESSION_LIFETIME:
+        if session is None or session.pid != os.getpid() or time.monotonic() - session.last_use > SESSION_LIFETIME:
             session = Session(self._open_session(patience))
         session.sequence += 1
         try:
@@ -327,11 +330,11 @@ class Cluster:
                 self._sessions.append(session)
 
     def call_or_cancel(
-        self, send: Callable[[Connection, float], Answer], patience: Patience, operation: OperationId
+        self, send: Callable[[Connection, float], Answer], patience: Patience, operation: OperationId, first: str
     ) -> Answer:
         """Makes a change. Cancels it if its retry is refused, because an earlier attempt could still succeed."""
         try:
-            return self.call(send, patience, is_repeatable=True)
+            return self.call(send, patience, is_repeatable=True, first=first)
         except Error as error:
             if not error.may_be_done or not is_request_refused(error) or error.reason == "SESSION_UNKNOWN":
                 raise
@@ -339,7 +342,7 @@ class Cluster:
         try:
             answer = self._cancel(operation, patience)
             if answer is not None and answer.was_applied:
-                return self.call(send, patience, is_repeatable=True)
+                return self.call(send, patience, is_repeatable=True, first=first)
         except Error as error:
             error.may_be_done = True
             raise

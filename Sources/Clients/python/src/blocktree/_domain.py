@@ -3,26 +3,38 @@
 
 from __future__ import annotations
 
+import builtins
+import io
 import os
+import posixpath
+import weakref
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any, BinaryIO, Literal, TypeVar, overload
 
 import grpc
 
 from . import _files, _messages, _watch
+from ._errors import make_error
+from ._fork import GUARD
+from ._lock import Lock
 from ._messages import CALL, SEND, Data, Handler, Services, payload
+from ._paths import parent
+from ._pending import PendingFile
 from ._profile import Profile
 from ._router import Router
+from ._source import Source
 from ._stubs import FollowingChannel
 from .v1 import filesystem_pb2 as fs
 from .v1 import message_pb2 as messages
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
+from .v1.types_pb2 import FILE_TYPE_DIRECTORY
 
 Stub = TypeVar("Stub")
+Path = str | os.PathLike[str]
 
 
 class Domain:
-    """The files and services of a domain. Threads can share it.
+    """The files and services of a domain. Threads can share it, and the child of a fork can use it.
 
     Calls go to the processes that serve a path, wherever these are. A call that fails because a process is gone, or
     another one leads, is repeated until `timeout` seconds are over. A change that is repeated is still made once.
@@ -37,6 +49,7 @@ class Domain:
         self._router = Router(profile, process, address)
         self._services = Services(self._router, timeout)
         self._files: Any = self.stub(FilesystemServiceStub)
+        self._locks: weakref.WeakSet[Lock] = weakref.WeakSet()
 
     def __enter__(self) -> Domain:
         return self
@@ -45,19 +58,31 @@ class Domain:
         self.close()
 
     def close(self) -> None:
-        """Closes all connections, and cancels running calls."""
+        """Releases all locks, closes all connections, and cancels running calls."""
+        with GUARD.lock:
+            locks = list(self._locks)
+        for lock in locks:
+            lock._stop()
         self._services.close()
         self._router.close()
 
     # Files
 
-    def stat(self, path: str, *, follow: bool = True) -> fs.FileInfo:
+    def stat(self, path: Path, *, follow: bool = True) -> fs.FileInfo:
         """Describes a file or directory, or with `follow=False` a symbolic link itself."""
-        return self._files.Stat(fs.StatRequest(path=path, follow=follow)).info
+        return self._files.Stat(fs.StatRequest(path=os.fsdecode(path), follow=follow)).info
 
-    def list(self, path: str, *, with_info: bool = False) -> Iterator[fs.DirectoryEntry]:
+    def exists(self, path: Path, *, follow: bool = True) -> bool:
+        """Whether a file or directory exists. Raises an error if that is unknown, or the caller may not know."""
+        try:
+            self.stat(path, follow=follow)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+        return True
+
+    def list(self, path: Path, *, with_info: bool = False) -> Iterator[fs.DirectoryEntry]:
         """The entries of a directory, in no particular order. Fetches up to 1,000 at a time."""
-        request = fs.ListRequest(path=path, with_info=with_info)
+        request = fs.ListRequest(path=os.fsdecode(path), with_info=with_info)
         while True:
             page = self._files.List(request)
             yield from page.entries
@@ -65,83 +90,189 @@ class Domain:
                 return
             request.cursor = page.next_cursor
 
-    def read(self, path: str) -> bytes:
+    def walk(self, path: Path) -> Iterator[tuple[str, builtins.list[str], builtins.list[str]]]:
+        """Yields each directory of a tree with the names of its subdirectories and other entries, as `os.walk` does.
+
+        Remove names from the first list to skip these directories. Symbolic links are not followed. Errors are raised.
+        """
+        waiting = [os.fsdecode(path)]
+        while waiting:
+            directory = waiting.pop()
+            entries = sorted((entry.name, entry.type == FILE_TYPE_DIRECTORY) for entry in self.list(directory))
+            below = [name for name, is_directory in entries if is_directory]
+            yield directory, below, [name for name, is_directory in entries if not is_directory]
+            waiting += [posixpath.join(directory, name) for name in reversed(below)]
+
+    def read(self, path: Path) -> bytes:
         """Reads a whole file into memory."""
         with self.open(path) as file:
             return file.read()
 
-    def open(self, path: str) -> _files.OpenedFile:
-        """Opens a file for reading, as `open(path, "rb")` does. Its content is read while you read from it.
+    @overload
+    def open(self, path: Path, mode: Literal["rb"] = "rb") -> _files.OpenedFile: ...
+    @overload
+    def open(self, path: Path, mode: Literal["wb", "xb", "ab"], **options: Any) -> PendingFile: ...
+    @overload
+    def open(self, path: Path, mode: Literal["r", "w", "x", "a"], **options: Any) -> io.TextIOWrapper: ...
+    @overload
+    def open(self, path: Path, mode: str, **options: Any) -> Any: ...
 
-        All of it is from one version: if the file changes meanwhile, reading on may fail with the reason CONFLICT.
+    def open(
+        self,
+        path: Path,
+        mode: str = "rb",
+        *,
+        encoding: str | None = None,
+        errors: str | None = None,
+        newline: str | None = None,
+        if_unchanged: fs.FileInfo | None = None,
+        permanent: bool = False,
+    ) -> Any:
+        """Opens a file with the mode "r", "w", "x" or "a": as text in UTF-8, or with "b" as bytes.
+
+        All that is read is from one version: if the file changes meanwhile, reading may fail with the reason CONFLICT.
+        All that is written is stored when the file is closed: see `PendingFile`, and `write` for the last two options.
         """
-        return _files.OpenedFile(_files.Download(self._router, self.timeout, path), _files.PIECE)
+        path, access = os.fsdecode(path), mode.replace("b" if "b" in mode else "t", "", 1)
+        if access not in ("r", "w", "x", "a"):
+            raise ValueError(f"invalid mode {mode!r}: use r, w, x or a, and b for bytes")
+        if "b" in mode and (encoding, errors, newline) != (None, None, None):
+            raise ValueError("encoding, errors and newline need a text mode")
+        if if_unchanged is not None and access != "w":
+            raise ValueError("if_unchanged needs the mode w")
 
-    def write(self, path: str, source: _files.Source, *, create: bool = False, mode: int | None = None) -> fs.FileInfo:
+        def store(content: BinaryIO) -> fs.FileInfo:
+            if access == "a":
+                return self.append(path, content)
+            return self.write(path, content, create=access == "x", if_unchanged=if_unchanged, permanent=permanent)
+
+        file: Any
+        if access == "r":
+            file = _files.OpenedFile(_files.Download(self._router, self.timeout, path), _files.PIECE)
+        else:
+            file = PendingFile(path, store, self._writing_offset(path, access))
+        return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline, write_through=True)
+
+    def _writing_offset(self, path: str, access: str) -> int:
+        """The position at which writing begins. Raises the errors that programs expect from `open`, not `close`."""
+        try:
+            info = self.stat(path)
+        except FileNotFoundError:
+            if not self.exists(parent(path)):
+                raise
+            return 0
+        except PermissionError:
+            return 0  # The caller may still be permitted to write.
+        if access == "x":
+            raise make_error("The name is taken", grpc.StatusCode.ALREADY_EXISTS, "ALREADY_EXISTS")._about(path)
+        if info.type == FILE_TYPE_DIRECTORY:
+            raise make_error("It is a directory", grpc.StatusCode.FAILED_PRECONDITION, "IS_DIRECTORY")._about(path)
+        return info.size if access == "a" else 0
+
+    def write(
+        self,
+        path: Path,
+        source: Source,
+        *,
+        create: bool = False,
+        mode: int | None = None,
+        if_unchanged: fs.FileInfo | None = None,
+        permanent: bool = False,
+    ) -> fs.FileInfo:
         """Writes a file with bytes, with the content of an open binary file, or with what an iterable yields.
 
         The file is as it was until all is written. With `create`, it must not exist. `mode` is for a new file. When a
-        process is gone, the source is sent again from the beginning. A generator, or a file that cannot seek, cannot
-        be sent again: then the reason of the error is INTERRUPTED.
+        process is gone, the source is sent again from the beginning. That needs bytes, a sequence, or a file that can
+        seek: otherwise the reason of the error is INTERRUPTED.
+
+        With `if_unchanged`, the file must still have the content that this describes, or the reason is FILE_CHANGED.
+        Where a trash rule applies, the replaced content stays as a version, unless `permanent` is set.
         """
         how = fs.WRITE_MODE_CREATE if create else fs.WRITE_MODE_REPLACE
-        return _files.write(self._router, self.timeout, path, source, fs.WriteHeader(write_mode=how, exact_mode=mode))
+        header = fs.WriteHeader(write_mode=how, exact_mode=mode, replaced_to_trash=not (permanent or create))
+        if if_unchanged is not None:
+            if create or not if_unchanged.HasField("file_id"):
+                raise ValueError("if_unchanged needs the description of an existing file, and excludes create")
+            header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
+            header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
+        return _files.write(self._router, self.timeout, os.fsdecode(path), source, header)
 
-    def append(self, path: str, source: _files.Source, *, mode: int | None = None) -> fs.FileInfo:
+    def append(self, path: Path, source: Source, *, mode: int | None = None) -> fs.FileInfo:
         """Appends bytes to a file, and creates it if it does not exist. Up to 1 MiB are added in one atomic step."""
-        return _files.append(self._router, self.timeout, path, source, mode)
+        return _files.append(self._router, self.timeout, os.fsdecode(path), source, mode)
 
-    def make_directory(self, path: str, *, parents: bool = False, mode: int | None = None) -> fs.FileInfo:
+    def make_directory(self, path: Path, *, parents: bool = False, mode: int | None = None) -> fs.FileInfo:
         """Creates a directory. With `parents`, creates missing parents, and accepts an existing directory."""
-        return self._files.MakeDirectory(fs.MakeDirectoryRequest(path=path, parents=parents, exact_mode=mode)).info
+        request = fs.MakeDirectoryRequest(path=os.fsdecode(path), parents=parents, exact_mode=mode)
+        return self._files.MakeDirectory(request).info
 
-    def remove(self, path: str) -> None:
-        """Removes a file, a symbolic link or an empty directory."""
-        self._files.Remove(fs.RemoveRequest(path=path, kind=fs.REMOVE_KIND_ANY))
+    def remove(self, path: Path, *, permanent: bool = False) -> None:
+        """Removes a file, a symbolic link or an empty directory, to the trash where possible.
 
-    def rename(self, source: str, target: str, *, replace: bool = True) -> fs.FileInfo:
-        """Renames a file or directory. Replaces an existing file or empty directory."""
-        names: Any = {"from": source, "to": target}  # "from" is a keyword in Python.
-        return self._files.Rename(fs.RenameRequest(no_replace=not replace, **names)).info
+        With `permanent`, deletes it at once, together with its versions.
+        """
+        request = fs.RemoveRequest(
+            path=os.fsdecode(path), kind=fs.REMOVE_KIND_ANY, prefers_trash=not permanent, with_versions=permanent
+        )
+        self._files.Remove(request)
 
-    def watch(self, path: str, *, recursive: bool = False, position: bytes = b"") -> Iterator[fs.WatchResponse]:
+    def rename(self, source: Path, target: Path, *, replace: bool = True, permanent: bool = False) -> fs.FileInfo:
+        """Renames a file or directory. Replaces an existing file or empty directory; `permanent` is as in `write`."""
+        names: Any = {"from": os.fsdecode(source), "to": os.fsdecode(target)}  # "from" is a keyword in Python.
+        request = fs.RenameRequest(no_replace=not replace, replaced_to_trash=replace and not permanent, **names)
+        return self._files.Rename(request).info
+
+    def lock(self, path: Path, shared: bool = False, timeout: float | None = None) -> Lock:
+        """Locks a file, and creates it if it does not exist. Use the result in a `with` statement.
+
+        Waits for other clients without a limit, or for `timeout` seconds: then the reason of the error is LOCKED.
+        """
+        lock = Lock(self._router, os.fsdecode(path), shared, timeout, self.timeout)
+        with GUARD.lock:
+            self._locks.add(lock)
+        return lock
+
+    def watch(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Iterator[fs.WatchResponse]:
         """Yields the changes of a file, or of a directory and the names in it, as they happen.
 
-        The first report says that the watch has begun: all later changes are reported. After a failure, the watch
+        The watch begins with this call, and its first report confirms that it has begun. After a failure, the watch
         continues at another process, and may repeat events. It ends when a watched directory was removed or renamed. To
         continue an earlier watch, pass the `position` of its last report.
         """
-        return _watch.watch(self._router, self.timeout, path, recursive, position)
+        return _watch.watch(self._router, self.timeout, os.fsdecode(path), recursive, position)
 
     # Services
 
     def call(
-        self, directory: str, service: str, data: Data = b"", *, type_name: str = "", timeout: float = 10.0
+        self, directory: Path, service: str, data: Data = b"", *, type_name: str = "", timeout: float = 10.0
     ) -> bytes:
         """Asks a service that a program hosts in a directory. The program gets the message once at most.
 
         `data` is a protobuf message, or bytes, whose meaning `type_name` can tell.
         """
+        directory = os.fsdecode(directory)
         request = messages.CallRequest(
             scope=directory, service=service, payload=payload(data, type_name), timeout_ms=int(timeout * 1000)
         )
         return self._services.call(directory, CALL, request, timeout).payload.data
 
-    def send(self, directory: str, service: str, data: Data = b"", *, type_name: str = "") -> None:
+    def send(self, directory: Path, service: str, data: Data = b"", *, type_name: str = "") -> None:
         """Sends a message to a service, without a reply. Returns when a program has received it."""
+        directory = os.fsdecode(directory)
         request = messages.SendRequest(scope=directory, service=service, payload=payload(data, type_name))
         self._services.call(directory, SEND, request, self.timeout)
 
     def host(
-        self, directory: str, services: dict[str, Handler], *, is_hosted: Callable[[str], None] | None = None
+        self, directory: Path, services: dict[str, Handler], *, is_hosted: Callable[[str], None] | None = None
     ) -> None:
         """Hosts services in a directory until `close` is called in another thread, or the program is interrupted.
 
-        The functions are called in several threads. Each gets a `Message` and returns the answer, as bytes or as a
-        protobuf message, or raises `Refusal`.
+        Each function gets a `Message` and returns the answer, as bytes or as a protobuf message, or raises `Refusal`.
+        Calls are handled in 16 threads, and messages without a reply in one more, in order. An `async` function gets a
+        new event loop for each message.
         `is_hosted` is called whenever the services can be reached, with the address of this program.
         """
-        self._services.host(directory, services, is_hosted)
+        self._services.host(os.fsdecode(directory), services, is_hosted)
 
     # Everything else
 

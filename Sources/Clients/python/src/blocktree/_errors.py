@@ -3,6 +3,10 @@
 
 from __future__ import annotations
 
+import errno
+import os
+from typing import Any
+
 import grpc
 from google.rpc import error_details_pb2, status_pb2
 
@@ -19,6 +23,19 @@ UNDONE = {
     "TOO_MANY_CONNECTIONS",
 }
 
+# The rules for paths, by the metadata "rule".
+PATH_RULES = {
+    "empty": "it must not be empty",
+    "notAbsolute": "it must begin with a slash",
+    "emptyComponent": "it must not end with a slash, or have two in a row",
+    "dotComponent": "it must not contain the names . and ..",
+    "nul": "it must not contain NUL",
+    "componentTooLong": "a name can have at most 255 bytes",
+    "pathTooLong": "it can have at most 4,096 bytes",
+}
+# The limits that the errors of processes do not name, by the metadata "field".
+FIELD_LIMITS = {"target": "4,095 bytes", "timeout_ms": "600 seconds"}
+
 
 class Error(Exception):
     """A call that failed. Act on `reason` or `code`, never on the text: that may change between releases."""
@@ -33,6 +50,9 @@ class Error(Exception):
     may_be_done: bool = False
     # Whether no process could be reached. Processes of another directory may still answer.
     _is_unreachable: bool = False
+    # For the subclasses that are an OSError, too.
+    _errno: int = 0
+    _path: str = ""
 
     def __init__(
         self, message: str, code: grpc.StatusCode, reason: str = "", metadata: dict[str, str] | None = None
@@ -41,29 +61,63 @@ class Error(Exception):
         self.code = code
         self.reason = reason
         self.metadata = metadata or {}
+        if isinstance(self, OSError):
+            self.errno, self.strerror = self._errno, os.strerror(self._errno)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        state = {**vars(self), "filename": self.filename} if isinstance(self, OSError) else vars(self)
+        return type(self), (self.args[0], self.code), state
 
     def _about(self, path: str) -> Error:
         """A copy of the error whose text contains a path."""
-        if path:
+        if path and path != self._path:
+            self._path = path
             self.args = (f"{path}: {self.args[0]}",)
+            if isinstance(self, OSError):
+                self.filename = path
         return self
 
     def __str__(self) -> str:
-        return f"{super().__str__().removesuffix('.')} ({self.reason or self.code.name})"
+        return f"{Exception.__str__(self).removesuffix('.')} ({self.reason or self.code.name})"
 
 
-class NotFound(Error):
+class NotFound(Error, FileNotFoundError):
     """The file or service does not exist."""
 
+    _errno = errno.ENOENT
 
-class AlreadyExists(Error):
+
+class AlreadyExists(Error, FileExistsError):
     """The name is taken."""
 
+    _errno = errno.EEXIST
 
-class PermissionDenied(Error):
+
+class PermissionDenied(Error, PermissionError):
     """The caller may not do this, or may not know whether the file exists."""
 
+    _errno = errno.EACCES
 
+
+class IsADirectory(Error, IsADirectoryError):
+    """The operation does not support directories."""
+
+    _errno = errno.EISDIR
+
+
+class NotADirectory(Error, NotADirectoryError):
+    """The operation needs a directory."""
+
+    _errno = errno.ENOTDIR
+
+
+class NotEmpty(Error, OSError):
+    """The directory is not empty."""
+
+    _errno = errno.ENOTEMPTY
+
+
+# Not an OSError: fsspec and other libraries take every OSError of a listing for a missing directory.
 class Unavailable(Error):
     """No process has answered in time. A change may have been applied if its answer was lost."""
 
@@ -75,10 +129,21 @@ KINDS = {
     grpc.StatusCode.UNAVAILABLE: Unavailable,
     grpc.StatusCode.DEADLINE_EXCEEDED: Unavailable,
 }
+KINDS_BY_REASON = {"IS_DIRECTORY": IsADirectory, "NOT_DIRECTORY": NotADirectory, "NOT_EMPTY": NotEmpty}
 
 
 def make_error(message: str, code: grpc.StatusCode, reason: str = "", metadata: dict[str, str] | None = None) -> Error:
-    return KINDS.get(code, Error)(message, code, reason, metadata)
+    kind = KINDS_BY_REASON.get(reason) or KINDS.get(code, Error)
+    return kind(explained(message, metadata or {}), code, reason, metadata)
+
+
+def explained(message: str, metadata: dict[str, str]) -> str:
+    """Adds the rule, the field and the limit to the text of a refusal."""
+    rule, field = metadata.get("rule", ""), metadata.get("field", "")
+    limit = metadata.get("limit") or FIELD_LIMITS.get(field, "")
+    limit = "" if limit in message else f"the limit is {limit}"
+    details = ", ".join(filter(None, [PATH_RULES.get(rule, rule), field, limit]))
+    return f"{message.removesuffix('.')}: {details}" if details else message
 
 
 def error_info(error: grpc.RpcError) -> error_details_pb2.ErrorInfo | None:
@@ -97,6 +162,8 @@ def from_call(error: grpc.RpcError) -> Error:
     info = error_info(error)
     message = error.details() or error.code().name
     if info is None:
+        if error.code() is grpc.StatusCode.UNKNOWN and message.startswith("Stream removed"):
+            return make_error("the connection broke", grpc.StatusCode.UNAVAILABLE)
         return make_error(message, error.code())
     # The reason that the service gives for its refusal, if any.
     message = info.metadata.get("refusal") or message
@@ -113,6 +180,11 @@ def from_message(failure: Failure) -> Error:
 def was_not_sent(error: Error) -> bool:
     """Whether no connection could be opened. Only the text of gRPC's error says so."""
     return not error.reason and str(error).startswith("failed to connect to all addresses")
+
+
+def is_transient(error: Error) -> bool:
+    """Whether a call can succeed later: no process can be reached, or the processes have too much to do."""
+    return error.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED) or error.reason == "BUSY"
 
 
 def is_request_refused(error: Error) -> bool:

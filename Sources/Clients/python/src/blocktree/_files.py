@@ -7,19 +7,18 @@ import io
 import os
 import stat
 import threading
-from collections.abc import Iterable, Iterator
-from typing import Any, BinaryIO, Union
+from collections.abc import Iterator
+from typing import Any
 
 import grpc
 
-from ._cluster import FILES, Connection, Method
-from ._errors import Error, from_call, from_message, make_error
+from ._cluster import FILES
+from ._connection import Connection, Method, Stream
+from ._errors import Error, from_message, make_error
 from ._router import Router
+from ._source import Source, SourceReader, interrupted
 from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
-
-#: The data to write: bytes, a file that is open in binary mode, or an iterable of bytes.
-Source = Union[bytes, bytearray, memoryview, BinaryIO, Iterable[bytes]]
 
 READ = Method("unary_stream", FILES + "Read", fs.ReadRequest.SerializeToString, fs.ReadResponse.FromString)
 WRITE = Method("stream_unary", FILES + "Write", fs.WriteRequest.SerializeToString, fs.WriteResponse.FromString)
@@ -40,27 +39,6 @@ STAT_FILESYSTEM = Method(
 PIECE = 128 << 10
 # Bytes in one atomic step of an append.
 STEP = 1 << 20
-
-
-def cut(parts: Iterable[bytes], size: int) -> Iterator[bytes]:
-    """Divides bytes into pieces of equal size, except for the last one."""
-    buffer = bytearray()
-    for part in parts:
-        if isinstance(part, str):
-            raise TypeError("files hold bytes: encode the text")
-        start = 0
-        while start < len(part):
-            end = start + size - len(buffer)
-            if buffer or end > len(part):
-                buffer += part[start:end]
-                if len(buffer) == size:
-                    yield bytes(buffer)
-                    buffer.clear()
-            else:
-                yield bytes(part[start:end])
-            start = end
-    if buffer:
-        yield bytes(buffer)
 
 
 def remaining_length(source: Any) -> int | None:
@@ -86,20 +64,7 @@ class Upload:
     """A source of data for one or more attempts."""
 
     def __init__(self, source: Source) -> None:
-        if isinstance(source, str):
-            raise TypeError("files hold bytes: encode the text")
-        self._source: Any = source
-        self._start: int | None = None
-        if isinstance(source, (bytes, bytearray, memoryview)):
-            self._source = [memoryview(source).cast("B")]
-        elif hasattr(source, "read"):
-            file: Any = source
-            if file.seekable():
-                self._start = file.tell()
-            else:
-                self._source = iter(lambda: file.read(PIECE), b"")
-        #: Whether the source can be read again from the beginning.
-        self.is_repeatable = self._start is not None or iter(self._source) is not self._source
+        self.reader = SourceReader(source, PIECE)
         #: Whether any data was read.
         self.has_begun = False
         #: Whether the last attempt has read all data.
@@ -110,30 +75,17 @@ class Upload:
         self._lock = threading.Lock()
         self._attempt: object = None
 
-    def pieces(self, size: int = PIECE) -> Iterator[bytes]:
-        parts = self._source
-        if self._start is not None:
-            self._source.seek(self._start)
-            parts = iter(lambda: self._source.read(size), b"")
-        return cut(parts, size)
-
     def send(self, connection: Connection, header: fs.WriteHeader) -> fs.FileInfo:
         """Makes one attempt."""
-        if not self.is_repeatable and self._was_read():
-            error = make_error(
-                "the process that took the file is gone, and the source cannot be read again",
-                grpc.StatusCode.ABORTED,
-                "INTERRUPTED",
-            )
-            # The file is stored when the end of the stream has arrived.
-            error.may_be_done = self.has_ended
-            self.failure = error
+        if not self.reader.is_repeatable and self._was_read():
+            self.failure = interrupted("the source cannot be read again")
             raise SourceFailed
         attempt = self._attempt = threading.Event()
         calls: list[Any] = []
 
         def requests() -> Iterator[fs.WriteRequest]:
             pieces = None
+            byte_count = 0
             message = fs.WriteRequest(header=header)
             while True:
                 with self._lock:
@@ -141,9 +93,11 @@ class Upload:
                         return
                     try:
                         self.has_begun = True
-                        pieces = pieces or self.pieces()
+                        pieces = pieces or self.reader.pieces()
                         piece = next(pieces, None)
-                        self.has_ended = piece is None
+                        # Only the last piece is short, but the reader can still fail after it.
+                        is_last = piece is None or len(piece) < PIECE and next(pieces, None) is None
+                        self.has_ended = is_last
                     except BaseException as error:
                         # Ending the stream normally would store an incomplete file.
                         self.failure = error
@@ -152,13 +106,15 @@ class Upload:
                         return
                 if piece is not None:
                     message.data = piece
-                if piece is not None or message.HasField("header"):
-                    yield message
-                if piece is None:
+                    byte_count += len(piece)
+                if is_last:
+                    message.total_byte_count = byte_count
+                yield message
+                if is_last:
                     return
                 message = fs.WriteRequest()
 
-        call = connection.call(WRITE).future(requests())
+        call = connection.call(WRITE)(requests())
         calls.append(call)
         attempt.set()
         try:
@@ -184,7 +140,7 @@ def write(router: Router, timeout: float, path: str, source: Source, header: fs.
     """Writes a whole file. The old content stays until this returns."""
     upload = Upload(source)
     length = remaining_length(source)
-    if not upload.is_repeatable:
+    if not upload.reader.is_repeatable:
         path = settle(router, timeout, path)
 
     # The id with which the whole file was sent.
@@ -194,6 +150,7 @@ def write(router: Router, timeout: float, path: str, source: Source, header: fs.
         nonlocal sent
         message = fs.WriteHeader(path=path, operation=operation, is_first_attempt=operation is not sent)
         message.MergeFrom(header)
+        message.ends_explicitly = True
         if length is not None:
             message.announced_byte_count = length
         try:
@@ -206,14 +163,21 @@ def write(router: Router, timeout: float, path: str, source: Source, header: fs.
         return router.call(path, send, timeout, changes=True, is_transfer=True)
     except SourceFailed:
         assert upload.failure
+        if isinstance(upload.failure, Error):
+            # The file is stored when the end of the stream has arrived.
+            upload.failure.may_be_done = sent is not None
         raise upload.failure from None
 
 
 def append(router: Router, timeout: float, path: str, source: Source, mode: int | None) -> fs.FileInfo:
     """Appends bytes to a file, in steps that are each applied only once."""
     info = None
-    for piece in Upload(source).pieces(STEP):
-        info = append_step(router, timeout, path, piece, mode)
+    try:
+        for piece in SourceReader(source, STEP).pieces():
+            info = append_step(router, timeout, path, piece, mode)
+    except Error as error:
+        error.may_be_done |= info is not None  # The earlier steps stay.
+        raise
     return info or append_step(router, timeout, path, b"", mode)
 
 
@@ -271,8 +235,8 @@ class Download(io.RawIOBase):
 
     def _open(self) -> None:
         def send(connection: Connection, path: str, _: OperationId | None, left: float) -> tuple[Any, Any]:
-            call = connection.call(READ)(fs.ReadRequest(path=path, offset=self._position))
-            return call, next(call, None)
+            call = Stream(connection, READ, fs.ReadRequest(path=path, offset=self._position))
+            return call, call.first(left)
 
         call, first = self._router.call(self._path, send, self._timeout)
         if first is None:
@@ -292,12 +256,11 @@ class Download(io.RawIOBase):
                 self._open()
                 continue
             try:
-                response = next(self._call, None)
+                response = self._call.next()
                 if response is None:
                     raise self._truncated()
                 self._rest = memoryview(response.data)
-            except grpc.RpcError as cause:
-                error = from_call(cause)
+            except Error as error:
                 if error.code is not grpc.StatusCode.UNAVAILABLE:
                     raise error from None
                 self._call = None

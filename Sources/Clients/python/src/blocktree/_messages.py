@@ -3,20 +3,25 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
+import inspect
 import logging
 import queue
 import random
 import time
-from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, Union
 
 import grpc
 from google.protobuf.message import Message as ProtobufMessage
 
-from ._cluster import FIND, Connection, Method, Process, unanswered
-from ._errors import Error, from_call, make_error, was_not_sent
+from ._cluster import FIND, Process, unanswered
+from ._connection import Connection, Method, Stream
+from ._errors import UNDONE, Error, from_call, is_transient, make_error, was_not_sent
+from ._mailbox import CONCURRENCY, Mailbox
 from ._router import Redirect, Redirected, Router
 from .v1 import discovery_pb2 as discovery
 from .v1 import message_pb2 as messages
@@ -29,8 +34,8 @@ ATTACH = Method(
     "stream_stream", RELAY + "Attach", messages.AttachRequest.SerializeToString, messages.AttachResponse.FromString
 )
 
-# The most messages that a program handles at a time.
-CONCURRENCY = 16
+# A process ends the stream of a program that sends a larger answer.
+ANSWER_SIZE_MAX = 1 << 20
 # The pause between attempts to attach to a process.
 PAUSE_MIN, PAUSE_MAX = 0.25, 4.0
 # How long to cache which process hosts a service.
@@ -57,7 +62,7 @@ class Refusal(Exception):
 
 
 Data = Union[bytes, ProtobufMessage]
-Handler = Callable[[Message], Union[Data, None]]
+Handler = Callable[[Message], Union[Data, None, Awaitable[Union[Data, None]]]]
 
 
 def payload(data: Data, type_name: str = "") -> messages.Payload:
@@ -65,6 +70,18 @@ def payload(data: Data, type_name: str = "") -> messages.Payload:
     if isinstance(data, ProtobufMessage):
         return messages.Payload(type_name=data.DESCRIPTOR.full_name, data=data.SerializeToString())
     return messages.Payload(type_name=type_name, data=data)
+
+
+def failed_delivery(cause: grpc.RpcError) -> Error:
+    """The error of a message, which tells whether a program may have received the message."""
+    error = from_call(cause)
+    is_unanswered = is_transient(error) or error.reason in ("", "ACTOR_STOPPED", "INTERNAL")
+    error.may_be_done = is_unanswered and error.reason not in UNDONE and not was_not_sent(error)
+    return error
+
+
+async def awaited(answer: Awaitable[Data | None]) -> Data | None:
+    return await answer
 
 
 class Services:
@@ -125,14 +142,14 @@ class Services:
                 return former.connection.call(method)(request, timeout=timeout + MARGIN)
             except grpc.RpcError as cause:
                 if not self._is_elsewhere(former, from_call(cause)):
-                    raise from_call(cause) from None
+                    raise failed_delivery(cause) from None
         missed: Error | None = None
         processes = self.find(directory)
         for process in processes:
             try:
                 answer = process.connection.call(method)(request, timeout=timeout + MARGIN)
             except grpc.RpcError as cause:
-                error = from_call(cause)
+                error = failed_delivery(cause)
                 if not self._is_elsewhere(process, error):
                     raise error from None
                 if was_not_sent(error):
@@ -161,17 +178,23 @@ class Services:
     ) -> None:
         """Hosts services at a process of a directory, and at another one after a failure."""
         pause = PAUSE_MIN
-        with ThreadPoolExecutor(CONCURRENCY, "blocktree-service") as executor:
+        was_hosted = False
+        with closing(Mailbox()) as mailbox:
             while not self.is_closed:
                 try:
-                    for process in self.find(directory):
-                        if self._attach(process, services, executor, is_hosted):
+                    processes = self.find(directory)
+                    if not processes and not was_hosted:
+                        message = f"{directory} has no process; host the service in a directory that has one"
+                        raise make_error(message, grpc.StatusCode.NOT_FOUND, "PEER_UNREACHABLE")
+                    for process in processes:
+                        if self._attach(process, services, mailbox, is_hosted):
                             pause = PAUSE_MIN
+                            was_hosted = True
                             break
                 except Error as error:
                     if self.is_closed:
                         return
-                    if error.code is not grpc.StatusCode.UNAVAILABLE and error.reason != "BUSY":
+                    if not is_transient(error):
                         raise
                 if not self.is_closed:
                     time.sleep(pause)
@@ -181,7 +204,7 @@ class Services:
         self,
         process: Process,
         services: dict[str, Handler],
-        executor: ThreadPoolExecutor,
+        mailbox: Mailbox,
         is_hosted: Callable[[str], None] | None,
     ) -> bool:
         """Hosts services until the connection to the process ends. Returns whether the process has accepted them."""
@@ -189,23 +212,27 @@ class Services:
         registration = messages.Registration(services=list(services), concurrency=CONCURRENCY, confirms=True)
         requests.put(messages.AttachRequest(registration=registration))
         connection = process.connection
-        stream = connection.call(ATTACH)(iter(requests.get, None))
+        stream = Stream(connection, ATTACH, iter(requests.get, None))
         self._streams.add(stream)
-        was_taken = False
+        was_taken = can_refuse = False
         try:
-            for response in stream:
+            for response in iter(stream.next, None):
                 if response.HasField("registered"):
                     was_taken = True
+                    can_refuse = response.registered.takes_confirmations
                     if is_hosted:
                         is_hosted(response.registered.actor)
                     continue
                 message = response.message
-                if message.call == 0:
+                handle = functools.partial(self._handle, message, services, requests)
+                if message.call:
+                    mailbox.add_call(handle)
+                elif mailbox.add_message(handle, can_refuse):
                     # The sender waits for this confirmation.
                     requests.put(messages.AttachRequest(replies=messages.Replies(received=1)))
-                executor.submit(self._handle, message, services, requests)
-        except grpc.RpcError as cause:
-            error = from_call(cause)
+                else:
+                    requests.put(messages.AttachRequest(replies=messages.Replies(refused=1)))
+        except Error as error:
             if self.is_closed:
                 return was_taken
             if error.code is not grpc.StatusCode.UNAVAILABLE:
@@ -219,19 +246,23 @@ class Services:
 
     @staticmethod
     def _handle(message: messages.Message, services: dict[str, Handler], requests: queue.SimpleQueue[Any]) -> None:
-        reply = messages.Reply(call=message.call)
+        reply = messages.Reply(call=message.call, refusal="")
         # Messages to the program's own address name no service.
         handler = services.get(message.service) or next(iter(services.values()))
         try:
             answer = handler(
                 Message(message.payload.data, message.payload.type_name, message.sender, is_call=message.call != 0)
             )
-            reply.payload.CopyFrom(payload(b"" if answer is None else answer, message.payload.type_name))
+            if inspect.isawaitable(answer):
+                answer = asyncio.run(awaited(answer))
+            content = payload(b"" if answer is None else answer, message.payload.type_name)
+            if len(content.data) > ANSWER_SIZE_MAX:
+                raise Refusal("the answer is too large: the limit is 1 MiB")
+            reply.payload.CopyFrom(content)
         except Refusal as refusal:
             reply.refusal = str(refusal).encode()[:1000].decode(errors="ignore")
         except Exception:
             logging.getLogger("blocktree").exception("the service %s failed", message.service)
-            reply.refusal = ""
         finally:
             if message.call:
                 requests.put(messages.AttachRequest(reply=reply))

@@ -160,7 +160,10 @@ class Profile:
             key, chain, _ = self._identity()
         credentials = grpc.ssl_channel_credentials(self.root, key, chain)
         target = ("grpc.ssl_target_name_override", name or tls_name(self.domain, process))
-        return grpc.secure_channel(address, credentials, [target, *CHANNEL_OPTIONS, *options])
+        # Like btrpc, ignore https_proxy and http_proxy, which are meant for the web.
+        wants_proxy = bool(os.environ.get("grpc_proxy")) or "grpc.http_proxy" in dict(options)
+        proxy = ("grpc.enable_http_proxy", int(wants_proxy))
+        return grpc.secure_channel(address, credentials, [target, *CHANNEL_OPTIONS, *options, proxy])
 
     def _error(self, message: str, reason: str = "PROFILE") -> Exception:
         return make_error(message, grpc.StatusCode.FAILED_PRECONDITION, reason)

@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Collection
 from typing import NamedTuple, NoReturn, TypeVar
@@ -11,8 +10,10 @@ from urllib.parse import unquote
 
 import grpc
 
-from ._cluster import Cluster, Connection, Patience
+from ._cluster import Cluster, Patience
+from ._connection import Connection
 from ._errors import Error, make_error
+from ._fork import GUARD
 from ._paths import depth, is_within, parent
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -65,7 +66,6 @@ class Router:
 
     def __init__(self, profile: Profile, process: str | None = None, address: str | None = None) -> None:
         self.profile = profile
-        self._lock = threading.Lock()
         #: Clusters by directory, with the time when each entry expires.
         self._clusters: dict[str, tuple[Cluster, float]] = {}
         if process is None and address is not None:
@@ -123,8 +123,13 @@ class Router:
 
         return max(list(clusters.values()), key=rank)[0]
 
+    def cluster_of(self, process: str) -> Cluster:
+        """The cluster of a process, even if the redirect to it has expired. For "", the home cluster."""
+        known = self._clusters.get(parent(process)) if process else None
+        return known[0] if known else self.home
+
     def learn(self, redirect: Redirect) -> Cluster:
-        with self._lock:
+        with GUARD.lock:
             known = self._clusters.get(redirect.directory)
             cluster = known[0] if known else Cluster(self.profile, redirect.directory)
             if not known or known[1] != float("inf"):
@@ -148,16 +153,18 @@ class Router:
         is_repeatable: bool = True,
         can_cancel: bool = True,
         common: str | None = None,
+        process: str = "",
     ) -> Answer:
         """Makes a call at the cluster that serves a path.
 
         `send` gets a connection, the path to ask for, an id if the call `changes` something, and the seconds that are
         left, which a transfer does not heed. `common` is the directory above both names, if the call has two.
         `can_cancel` tells whether `send` passes that id to the filesystem service, which can cancel the change.
+        `process` is the path of the process to ask first, for a call without a path.
         """
         patience = Patience(timeout, is_transfer)
         original = path
-        cluster = self.home if path == "" else self.cluster(common or path)
+        cluster = self.cluster_of(process) if path == "" else self.cluster(common or path)
         # The directories that have redirected the present path, and the number of redirects in all.
         hops: list[str] = []
         hop_count = 0
@@ -167,18 +174,22 @@ class Router:
             try:
                 if not changes:
                     return cluster.call(
-                        lambda connection, left: send(connection, path, None, left), patience, is_repeatable
+                        lambda connection, left: send(connection, path, None, left), patience, is_repeatable, process
                     )
                 with cluster.operation(patience) as operation:
                     if operation is not None and is_repeatable and can_cancel:
                         return cluster.call_or_cancel(
-                            lambda connection, left: send(connection, path, operation, left), patience, operation
+                            lambda connection, left: send(connection, path, operation, left),
+                            patience,
+                            operation,
+                            process,
                         )
                     return cluster.call(
                         lambda connection, left: send(connection, path, operation, left),
                         patience,
                         # Without an id, a retry could apply the change twice.
                         is_repeatable and operation is not None,
+                        process,
                     )
             except Redirected as answer:
                 redirect = answer.redirect

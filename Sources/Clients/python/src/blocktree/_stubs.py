@@ -3,12 +3,14 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 import grpc
 
-from ._cluster import FILES, Connection, Method
+from ._cluster import FILES
+from ._connection import Connection, Method
 from ._paths import common_parent
 from ._router import Router
 from .v1.types_pb2 import OperationId
@@ -34,6 +36,12 @@ READING = {
     "/blocktree.v1.ClusterService/ListQuotas",
     "/blocktree.v1.DiscoveryService/Find",
 }
+
+
+def process_of(request: Any) -> str:
+    """The path of the process at which the file of a request is open; "" if it names no open file."""
+    address = getattr(request, "open_file", "") or next(iter(getattr(request, "open_files", ())), "")
+    return address.rpartition("@")[0]
 
 
 class Shape(NamedTuple):
@@ -97,6 +105,7 @@ class FollowingCall:
             is_repeatable=shape.is_numbered or method.name in READING,
             can_cancel=shape.is_numbered and method.name.startswith(FILES) and not request.HasField("operation"),
             common=common_parent(*paths) if len(paths) == 2 else None,
+            process=process_of(request),
         )
 
 
@@ -124,9 +133,22 @@ class FollowingChannel:
         return self._plain(Method("stream_stream", method, request_serializer, response_deserializer))
 
     def _plain(self, method: Method) -> Callable[..., Iterator[Any]]:
-        """Sends a stream to the process that has answered last. If that fails, the stream fails."""
+        """Sends a stream to the process of its open file, or the one that has answered last. Never retries it."""
 
-        def begin(*arguments: Any, **options: Any) -> Any:
-            return self._router.home.processes[0].connection.call(method)(*arguments, **options)
+        def begin(request: Any = None, *arguments: Any, request_iterator: Any = None, **options: Any) -> Any:
+            first = request = request_iterator if request is None else request
+            if method.name == FILES + "Write":
+                request = iter(request)
+                head = list(itertools.islice(request, 1))
+                first, request = head[0].header if head else None, itertools.chain(head, request)
+            path = process_of(first)
+            connection = self._router.cluster_of(path).preferring(path)[0].connection
+            call = connection.call(method)(request, *arguments, **options)
+            if method.kind != "stream_unary":
+                return call
+            try:
+                return call.result()
+            finally:
+                call.cancel()
 
         return begin

@@ -4,13 +4,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from typing import Any
 
-import grpc
-
-from ._cluster import FILES, Connection, Method
-from ._errors import UNDONE, Error, from_call
+from ._cluster import FILES
+from ._connection import Connection, Method, Stream
+from ._errors import UNDONE, Error, is_transient
 from ._paths import is_within
 from ._router import Router
 from .v1 import filesystem_pb2 as fs
@@ -19,11 +19,6 @@ from .v1.types_pb2 import OperationId
 WATCH = Method("unary_stream", FILES + "Watch", fs.WatchRequest.SerializeToString, fs.WatchResponse.FromString)
 
 PAUSE_MIN, PAUSE_MAX = 0.1, 4.0
-
-
-def is_transient(error: Error) -> bool:
-    """Whether a call can succeed later: no process can be reached, or the processes have too much to do."""
-    return error.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED) or error.reason == "BUSY"
 
 
 def restore_paths(report: fs.WatchResponse, asked: str, path: str) -> None:
@@ -41,6 +36,29 @@ def restore_paths(report: fs.WatchResponse, asked: str, path: str) -> None:
 
 
 def watch(router: Router, timeout: float, path: str, recursive: bool, position: bytes) -> Iterator[fs.WatchResponse]:
+    """Begins a watch now, not at the first `next`. Errors are raised by `next`."""
+    reports = follow(router, timeout, path, recursive, position)
+
+    def resume(first: fs.WatchResponse | Error | None) -> Iterator[fs.WatchResponse]:
+        with closing(reports):
+            if isinstance(first, Error):
+                raise first
+            if first is not None:
+                yield first
+                yield from reports
+
+    try:
+        return resume(next(reports, None))
+    except FileNotFoundError:
+        # The program may create the file before it asks for the first report.
+        return follow(router, timeout, path, recursive, position)
+    except Error as error:
+        return resume(error)
+
+
+def follow(
+    router: Router, timeout: float, path: str, recursive: bool, position: bytes
+) -> Generator[fs.WatchResponse, None, None]:
     """Yields the reports of processes, and continues after the last one that the caller has handled."""
     has_begun = False
     pause = PAUSE_MIN
@@ -48,8 +66,8 @@ def watch(router: Router, timeout: float, path: str, recursive: bool, position: 
 
     def send(connection: Connection, asked: str, _: OperationId | None, left: float) -> tuple[Any, Any, str]:
         request = fs.WatchRequest(path=asked, recursive=recursive, position=position)
-        stream = connection.call(WATCH)(request)
-        return stream, next(stream, None), asked
+        stream = Stream(connection, WATCH, request)
+        return stream, stream.first(left), asked
 
     try:
         while True:
@@ -68,9 +86,9 @@ def watch(router: Router, timeout: float, path: str, recursive: bool, position: 
                     yield report
                     position = report.position
                     try:
-                        report = next(call, None)
-                    except grpc.RpcError as cause:
-                        error = from_call(cause)._about(path)
+                        report = call.next()
+                    except Error as cause:
+                        error = cause._about(path)
                         # Another process may continue the watch, or this one later.
                         can_continue = is_transient(error) or error.reason in UNDONE
                         break

@@ -1,0 +1,260 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Locks on files, which survive the loss of the process that has granted them."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import threading
+import time
+from typing import Any
+
+import grpc
+
+from ._cluster import FILES
+from ._connection import Connection, Method
+from ._errors import UNDONE, Error, from_call, is_transient, make_error
+from ._router import Router
+from .v1 import filesystem_pb2 as fs
+from .v1 import types_pb2 as types
+
+# The longest wait for a conflicting lock in one call.
+WAIT_MAX: float = 2.0
+# A process that takes longer to answer may be gone, so the lock moves to another process.
+ANSWER_TIMEOUT: float = 2.0
+RENEWAL_INTERVAL: float = 1.0
+RETRY_PAUSE: float = 0.1
+# A lock counts as lost after this part of its lease, so that the program has time to stop.
+SAFE_PART: float = 0.8
+OPENING_COUNT_MAX: int = 8
+
+
+def now() -> float:
+    """The time for leases, which also pass while this machine is suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
+
+
+def ask(connection: Connection, name: str, request: Any, timeout: float) -> Any:
+    """Makes one attempt of a filesystem call."""
+    response = getattr(fs, name + "Response")
+    method = Method("unary_unary", FILES + name, type(request).SerializeToString, response.FromString)
+    try:
+        return connection.call(method)(request, timeout=timeout)
+    except grpc.RpcError as cause:
+        raise from_call(cause) from None
+    except ValueError:
+        raise make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED") from None
+
+
+def can_move(error: Error) -> bool:
+    """Whether another opening of the file may succeed."""
+    return is_transient(error) or error.reason == "NO_SUCH_ACTOR" or error.reason in UNDONE
+
+
+class Opening:
+    """A file that is open at one process."""
+
+    def __init__(self, connection: Connection, response: fs.OpenFileResponse) -> None:
+        self.connection: Connection = connection
+        self.address: str = response.open_file
+        self.file_id: types.FileId = response.info.file_id
+        self.holder: bytes = response.holder
+        self.proof: bytes = response.proof
+
+    def close(self) -> None:
+        """Closes the file. After a failure, the end of its lease closes it."""
+        with contextlib.suppress(Error):
+            ask(self.connection, "CloseFiles", fs.CloseFilesRequest(open_files=[self.address]), ANSWER_TIMEOUT)
+
+
+class LockLease:
+    """The calls that acquire, renew, move and release a lock. One thread at a time makes them."""
+
+    def __init__(self, router: Router, path: str, shared: bool) -> None:
+        #: Until when the program can rely on the lock.
+        self.end: float = 0.0
+        self._router: Router = router
+        self._path: str = path
+        self._shared: bool = shared
+        # The openings that may have the lock, the newest last. There are several after a lost answer.
+        self._openings: list[Opening] = []
+        self._must_move: bool = False
+
+    def acquire(self, wait: float, timeout: float) -> int:
+        """Waits for the lock, and returns its token. `timeout` limits the time without an answer."""
+        deadline = now() + wait
+        self._openings = [self._open_first(timeout)]
+        last_answer = now()
+        while True:
+            try:
+                if self._must_move:
+                    self._move(timeout)
+                token = self._lock(min(max(deadline - now(), 0), WAIT_MAX), timeout)
+                if now() + RENEWAL_INTERVAL < self.end:
+                    return token
+                raise make_error("the lock was granted too late to use it", grpc.StatusCode.DEADLINE_EXCEEDED)
+            except Error as error:
+                if error.reason == "LOCKED" and now() < deadline:
+                    last_answer = now()  # Asking again at once keeps the place in the queue.
+                elif (can_move(error) or error.reason == "FENCED") and now() < last_answer + timeout:
+                    self._must_move = True
+                    time.sleep(RETRY_PAUSE)
+                else:
+                    raise error._about(self._path) from None
+
+    def renew(self) -> bool:
+        """Extends the lease. Returns False if the lock is lost, and raises Error if that is unknown."""
+        if not self._must_move:
+            self._must_move = True
+            opening, asked = self._openings[-1], now()
+            request = fs.KeepFilesRequest(open_files=[opening.address])
+            kept = ask(opening.connection, "KeepFiles", request, ANSWER_TIMEOUT).files[0]
+            if kept.has_lost_locks:
+                return False
+            if kept.lease_ms:
+                self._must_move = False
+                opening.proof = kept.proof or opening.proof
+                self._extend(asked, kept.lease_ms)
+                return True
+        return self._move(ANSWER_TIMEOUT)
+
+    def release(self) -> None:
+        while self._openings:
+            self._openings.pop().close()
+
+    def _extend(self, asked: float, lease_ms: int) -> None:
+        self.end = max(self.end, asked + lease_ms / 1000 * SAFE_PART)
+
+    def _lock(self, wait: float, timeout: float, former_holder: bytes = b"") -> int:
+        opening, asked = self._openings[-1], now()
+        request = fs.LockFileRequest(
+            open_file=opening.address,
+            kind="LOCK_KIND_SHARED" if self._shared else "LOCK_KIND_EXCLUSIVE",
+            wait_ms=math.ceil(wait * 1000),
+            former_holder=former_holder,
+            outlives_process=True,
+        )
+        response: fs.LockFileResponse = ask(opening.connection, "LockFile", request, wait + timeout)
+        opening.holder = response.holder
+        self._extend(asked, response.lease_ms)
+        return response.token
+
+    def _move(self, timeout: float) -> bool:
+        """Opens the file again, and returns whether the new opening has taken the lock over."""
+        former = self._openings[-1]
+        holders = [opening.holder for opening in reversed(self._openings) if opening.holder]
+        known = fs.KnownFile(file_id=former.file_id)
+        request = fs.OpenFileRequest(writes=not self._shared, known=known, proof=former.proof)
+        opening = self._open(request, timeout, avoided=former.connection)
+        # Never close an opening here: it may have the lock.
+        self._openings.append(opening)
+        del self._openings[1 : 1 - OPENING_COUNT_MAX]
+        has_lock = any(self._take_over(holder, timeout) for holder in holders)
+        self._openings, self._must_move = [opening], False
+        return has_lock
+
+    def _take_over(self, holder: bytes, timeout: float) -> bool:
+        try:
+            self._lock(0, timeout, holder)
+        except Error as error:
+            if error.reason in ("FENCED", "INVALID_REQUEST", "LOCKED"):
+                return False
+            raise
+        # An earlier release names no holder. It has ignored the former one, and granted a new lock.
+        return bool(self._openings[-1].holder)
+
+    def _open_first(self, timeout: float) -> Opening:
+        if self._shared:
+            with contextlib.suppress(FileNotFoundError):
+                return self._open(fs.OpenFileRequest(), timeout)
+        return self._open(fs.OpenFileRequest(writes=True, creates=True), timeout)
+
+    def _open(self, request: fs.OpenFileRequest, timeout: float, avoided: Connection | None = None) -> Opening:
+        def send(connection: Connection, path: str, operation: types.OperationId | None, left: float) -> Opening:
+            if connection is avoided:
+                # Makes the router try other processes first, and this one over a new connection.
+                raise make_error("the process has not renewed the lock", grpc.StatusCode.UNAVAILABLE)
+            message = fs.OpenFileRequest(path=path, operation=operation)
+            message.MergeFrom(request)
+            return Opening(connection, ask(connection, "OpenFile", message, left))
+
+        return self._router.call(self._path, send, timeout, changes=request.creates)
+
+
+class Lock:
+    """A lock on a whole file, from `Domain.lock`. A thread renews it until it is released."""
+
+    def __init__(self, router: Router, path: str, shared: bool, wait: float | None, timeout: float) -> None:
+        self.path: str = path
+        self._lease: LockLease = LockLease(router, path, shared)
+        self._pid: int = os.getpid()
+        self._has_ended: threading.Event = threading.Event()
+        self._is_released: bool = False
+        self._renewer: threading.Thread = threading.Thread(target=self._renew, name="blocktree-lock", daemon=True)
+        self._stopping: threading.Lock = threading.Lock()
+        try:
+            #: The fencing token, which is larger than that of every earlier lock in the same cluster.
+            self.token: int = self._lease.acquire(math.inf if wait is None else wait, timeout)
+            self._renewer.start()
+        except BaseException:
+            self._lease.release()
+            raise
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the program can rely on the lock. Once false, it stays false. False in the child of a fork."""
+        if self._pid != os.getpid():
+            return False
+        if now() >= self._lease.end:
+            self._has_ended.set()
+        return not self._has_ended.is_set()
+
+    def check(self) -> None:
+        """Raises an error with the reason FENCED unless the lock is held."""
+        if not self.is_held:
+            message = f"the lock on {self.path} is no longer held; another client may have it"
+            raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FENCED")
+
+    def wait_for_loss(self, timeout: float | None = None) -> bool:
+        """Waits until the lock is lost or released. Returns False if it is still held after `timeout` seconds."""
+        deadline = math.inf if timeout is None else now() + timeout
+        while self.is_held and now() < deadline:
+            self._has_ended.wait(min(deadline, self._lease.end) - now())
+        return not self.is_held
+
+    def release(self) -> None:
+        """Releases the lock. Raises an error with the reason FENCED if it was lost. Does nothing in a forked child."""
+        if self._is_released or self._pid != os.getpid():
+            return
+        self._is_released = True
+        try:
+            self.check()
+        finally:
+            self._stop()
+
+    def __enter__(self) -> Lock:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is None:
+            self.release()
+        else:
+            self._stop()
+
+    def _stop(self) -> None:
+        if self._pid == os.getpid():
+            with self._stopping:
+                self._has_ended.set()
+                self._renewer.join()
+                self._lease.release()
+
+    def _renew(self) -> None:
+        pause = RENEWAL_INTERVAL
+        while not self._has_ended.wait(pause) and self.is_held:
+            try:
+                may_be_held, pause = self._lease.renew(), RENEWAL_INTERVAL
+            except Error as error:
+                may_be_held, pause = can_move(error), RETRY_PAUSE
+            if not may_be_held:
+                self._has_ended.set()

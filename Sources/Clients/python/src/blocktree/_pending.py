@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Files that are open for writing. They store all of their content, or none."""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+import sys
+import tempfile
+from collections.abc import Callable
+from typing import Any, BinaryIO
+
+import grpc
+
+from ._errors import make_error
+from ._source import as_bytes
+from .v1 import filesystem_pb2 as fs
+
+
+class PendingFile(io.BufferedIOBase):
+    """Collects data in a temporary file, and stores it in the domain when it is closed.
+
+    An exception, garbage collection or `discard` leaves the file in the domain as it was.
+    """
+
+    mode: str = "wb"
+    #: The description of the stored file; None until it is stored.
+    info: fs.FileInfo | None = None
+    #: Whether `close` stores the content. Otherwise only `commit` does.
+    autocommit: bool = True
+    _is_pending: bool = False
+
+    def __init__(self, path: str, store: Callable[[BinaryIO], fs.FileInfo | None], offset: int = 0) -> None:
+        """`offset` is the position of the first byte, for a file that is appended to."""
+        self.path: str = path
+        self._store: Callable[[BinaryIO], fs.FileInfo | None] = store
+        self._offset: int = offset
+        self._pid: int = os.getpid()
+        self._earlier_exception: BaseException | None = sys.exc_info()[1]
+        self._failure: OSError | None = None
+        # Unbuffered, because the child of a fork would flush its copy of a buffer into the shared file.
+        self._content: io.FileIO = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        self._is_pending = True
+
+    def writable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        self._check_open()
+        view = rest = as_bytes(data)
+        try:
+            while rest:
+                rest = rest[self._content.write(rest) :]
+        except OSError as error:
+            self._failure = error
+            raise
+        return len(view)
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._check_open()
+        return self._offset + self._content.seek(offset - self._offset if whence == io.SEEK_SET else offset, whence)
+
+    def truncate(self, size: int | None = None) -> int:
+        self._check_open()
+        return self._offset + self._content.truncate(None if size is None else size - self._offset)
+
+    def close(self) -> None:
+        """Stores the content. During a new exception, discards the content and raises that exception again.
+
+        Wrappers and `finally` blocks close a file after a failure, too, and only the exception tells the difference.
+        """
+        if self.closed:
+            return
+        exception = sys.exc_info()[1]
+        if exception is not None and exception is not self._earlier_exception:
+            self.discard()
+            raise exception
+        self.__exit__(None)
+
+    def commit(self) -> None:
+        """Stores the content and closes the file, even while an exception is handled."""
+        if self.info is not None:
+            return
+        if not self._is_pending:
+            raise ValueError(f"the content for {self.path} was discarded")
+        try:
+            self._check_process()
+            if self._failure:
+                raise self._failure
+            self._content.seek(0)
+            self.info = self._store(self._content)
+        finally:
+            self.discard()
+
+    def discard(self) -> None:
+        """Closes the file without storing the content."""
+        self._is_pending = False
+        self._content.close()
+        super().close()
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None:
+            self.discard()
+        elif self.autocommit and not self.closed:
+            self.commit()
+        else:
+            super().close()
+
+    def __del__(self) -> None:
+        self._dealloc_warn(self)
+
+    def _dealloc_warn(self, _: object) -> None:
+        """Discards an abandoned file. The wrappers of `io` call this when they are collected, before `close`."""
+        if self._is_pending:
+            self.discard()
+            if self._pid == os.getpid():
+                logging.getLogger("blocktree").warning("%s was not stored, because it was never closed", self.path)
+
+    def _check_open(self) -> None:
+        if self.closed:
+            raise ValueError("I/O operation on closed file")
+        self._check_process()
+
+    def _check_process(self) -> None:
+        if self._pid != os.getpid():
+            message = f"{self.path} is open for writing in the parent process; open it after the fork"
+            raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FORKED")
