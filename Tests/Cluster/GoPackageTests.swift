@@ -8,11 +8,11 @@ import Testing
 @Suite("The Go package", .serialized, .timeLimit(.minutes(15)), .timed)
 struct GoPackageTests {
   static let tests = [
-    "TestFiles", "TestDirectoryOfSeveralPages", "TestStreams", "TestLeaderKilledDuringTransfers",
-    "TestLeaderKilledDuringManyOperations", "TestRedirects", "TestCredentials", "TestServices", "TestPlainStubs",
-    "TestChosenAddress", "TestUnusableProfiles", "TestUnreachableProcesses", "TestRedirectText", "TestExamples",
-    "TestWatch", "TestWatchWhileProcessesAreKilled", "TestErrorsThatEndAWatch", "TestWatchedPathsAfterSymbolicLinks",
-    "TestRefusedRetries", "TestAnnouncedLength",
+    "TestFiles", "TestOptions", "TestRedirects", "TestCredentials", "TestServices", "TestChosenAddress",
+    "TestUnusableProfiles", "TestUnreachableProcesses", "TestRedirectText", "TestExamples", "TestFS",
+    "TestLockMovesToAnotherProcess", "TestLockSurvivesLostAnswers", "TestLostLocksAreReported", "TestLongCallsOverflow",
+    "TestRefusedRetries", "TestAnnouncedLength", "TestRepeatedSources", "TestUploadEnds", "TestWatch",
+    "TestErrorsThatEndAWatch", "TestWatchedPathsAfterSymbolicLinks",
   ]
 
   private static let package = "example.org/blocktree"

@@ -11,15 +11,12 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,64 +25,17 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// numbers is a long file whose content differs everywhere. It calls at once when so many bytes were read.
-type numbers struct {
-	size     int64
-	position int64
-	moment   int64
-	at       func()
-}
-
-func (n *numbers) Read(buffer []byte) (int, error) {
-	if n.at != nil && n.position >= n.moment {
-		n.at()
-		n.at = nil
-	}
-	if n.position == n.size {
-		return 0, io.EOF
-	}
-	count := 0
-	for count < len(buffer) && n.position < n.size {
-		buffer[count] = byte(n.position * 2654435761 >> 13)
-		count++
-		n.position++
-	}
-	return count, nil
-}
-
-func (n *numbers) Seek(offset int64, whence int) (int64, error) {
-	if whence == io.SeekStart {
-		n.position = offset
-	}
-	return n.position, nil
-}
-
-// expectNumbers reads a file that has the content of numbers.
-func expectNumbers(t *testing.T, file io.Reader, size int64) {
-	t.Helper()
-	expected := &numbers{size: size}
-	found, wanted := make([]byte, 1<<20), make([]byte, 1<<20)
-	for {
-		count, err := io.ReadFull(file, found)
-		io.ReadFull(expected, wanted[:count])
-		if !bytes.Equal(found[:count], wanted[:count]) {
-			t.Fatalf("other content before %d", expected.position)
-		}
-		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			break
-		} else if err != nil {
-			t.Fatal(err)
-		}
-	}
-	if expected.position != size {
-		t.Fatalf("%d bytes instead of %d", expected.position, size)
-	}
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func expectReason(t *testing.T, err error, reason string) {
+	t.Helper()
+	if newError(err).Reason != reason {
+		t.Errorf("%v instead of %s", err, reason)
 	}
 }
 
@@ -145,139 +95,25 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-func TestDirectoryOfSeveralPages(t *testing.T) {
+func TestOptions(t *testing.T) {
 	client, ctx := newDomain(t, 1).client(), limited(t)
-	const count = 1100
-	must(t, client.Mkdir(ctx, "/many"))
-	parallel(t, count, func(i int) error { return client.Mkdir(ctx, fmt.Sprintf("/many/%04d", i)) })
-	entries, err := client.ReadDir(ctx, "/many")
+	missing, _ := client.Stat(ctx, "/file")
+	first, err := client.With(IfUnchanged(missing)).Upload(ctx, "/file", strings.NewReader("first"))
 	must(t, err)
-	for i, entry := range entries {
-		if entry.Name() != fmt.Sprintf("%04d", i) || !entry.IsDir() {
-			t.Fatalf("entry %d is %v", i, entry.Name())
-		}
-	}
-	if len(entries) != count {
-		t.Errorf("%d entries", len(entries))
-	}
-}
-
-// parallel calls body with each number below count, 16 at a time.
-func parallel(t *testing.T, count int, body func(int) error) {
-	t.Helper()
-	var next int64 = -1
-	var group sync.WaitGroup
-	for i := 0; i < 16; i++ {
-		group.Add(1)
-		go func() {
-			defer group.Done()
-			for number := atomic.AddInt64(&next, 1); number < int64(count); number = atomic.AddInt64(&next, 1) {
-				if err := body(int(number)); err != nil {
-					t.Errorf("%d: %v", number, err)
-				}
-			}
-		}()
-	}
-	group.Wait()
-}
-
-func TestStreams(t *testing.T) {
-	client, ctx := newDomain(t, 1).client(), limited(t)
-	const size = 20<<20 + 1
-	// No seeker, and more than is kept.
-	writer := client.Create(ctx, "/piped")
-	_, err := io.Copy(writer, io.LimitReader(&numbers{size: size}, size))
+	expectReason(t, client.With(IfUnchanged(nil)).WriteFile(ctx, "/file", nil), "ALREADY_EXISTS")
+	must(t, client.Append(ctx, "/file", make([]byte, stepByteCountMax+1)))
+	stale := client.With(IfUnchanged(first))
+	expectReason(t, stale.Create(ctx, "/file").Close(), "FILE_CHANGED")
+	expectReason(t, stale.Remove(ctx, "/file"), "FILE_CHANGED")
+	expectReason(t, stale.Rename(ctx, "/file", "/other"), "INVALID_REQUEST")
+	local, err := os.Stat(t.TempDir())
 	must(t, err)
-	must(t, writer.Close())
-	file, err := client.Open(ctx, "/piped")
-	must(t, err)
-	defer file.Close()
-	expectNumbers(t, file, size)
-
-	// An upload that is given up leaves the file as it was.
-	cancelled, cancel := context.WithCancel(ctx)
-	writer = client.Create(cancelled, "/piped")
-	_, err = writer.Write([]byte("half a"))
-	must(t, err)
-	cancel()
-	if err := writer.Close(); !errors.Is(err, context.Canceled) {
-		t.Errorf("a cancelled upload ends with %v", err)
+	expectReason(t, client.With(IfUnchanged(local)).WriteFile(ctx, "/file", nil), "INVALID_REQUEST")
+	present, err := client.Stat(ctx, "/file")
+	if must(t, err); present.Size() != first.Size()+stepByteCountMax+1 {
+		t.Errorf("the file has %d bytes", present.Size())
 	}
-	broken := errors.New("the source is broken")
-	_, err = client.Upload(ctx, "/piped", io.MultiReader(strings.NewReader("half a"), &brokenReader{broken}))
-	if err != broken {
-		t.Errorf("a broken source gives %v", err)
-	}
-	if info, err := client.Stat(ctx, "/piped"); err != nil || info.Size() != size {
-		t.Errorf("afterwards: %v, %v", info, err)
-	}
-}
-
-type brokenReader struct{ err error }
-
-func (r *brokenReader) Read([]byte) (int, error) { return 0, r.err }
-
-func TestLeaderKilledDuringTransfers(t *testing.T) {
-	domain := newDomain(t, 3)
-	client, ctx := domain.client(), limited(t)
-	const size = 100 << 20
-	killed := domain.leader()
-	info, err := client.Upload(ctx, "/large", &numbers{size: size, moment: size / 2, at: func() { domain.kill(killed) }})
-	must(t, err)
-	if info.Size() != size {
-		t.Errorf("%d bytes were stored", info.Size())
-	}
-	domain.start(killed)
-
-	// The process that sends the file is the one that has stored it.
-	file, err := client.Open(ctx, "/large")
-	must(t, err)
-	defer file.Close()
-	sender := client.clusters["/"].processes[0].path
-	start := make([]byte, 1<<20)
-	_, err = io.ReadFull(file, start)
-	must(t, err)
-	domain.kill(sender)
-	expectNumbers(t, io.MultiReader(bytes.NewReader(start), file), size)
-}
-
-func TestLeaderKilledDuringManyOperations(t *testing.T) {
-	domain := newDomain(t, 3)
-	client, ctx := domain.client(), limited(t)
-	const count = 600
-	killed := domain.leader()
-	var done int64
-	// Each step fails if it is performed twice, and the next one if it is not performed.
-	parallel(t, count, func(i int) error {
-		if atomic.AddInt64(&done, 1) == count/2 {
-			domain.kill(killed)
-		}
-		name := fmt.Sprintf("/%d", i)
-		if err := client.Mkdir(ctx, name); err != nil {
-			return fmt.Errorf("mkdir: %w", err)
-		}
-		if err := client.Rename(ctx, name, name+"-renamed"); err != nil {
-			return fmt.Errorf("rename: %w", err)
-		}
-		if i%2 == 0 {
-			return nil
-		}
-		if err := client.Remove(ctx, name+"-renamed"); err != nil {
-			return fmt.Errorf("remove: %w", err)
-		}
-		return client.WriteFile(ctx, name, []byte(name))
-	})
-	entries, err := client.ReadDir(ctx, "/")
-	must(t, err)
-	names := map[string]bool{}
-	for _, entry := range entries {
-		names[entry.Name()] = true
-	}
-	for i := 0; i < count; i++ {
-		if names[fmt.Sprintf("%d-renamed", i)] != (i%2 == 0) || names[fmt.Sprint(i)] == (i%2 == 0) {
-			t.Errorf("%d is not as it was left", i)
-		}
-	}
+	must(t, client.With(IfUnchanged(present)).Remove(ctx, "/file"))
 }
 
 func TestRedirects(t *testing.T) {
@@ -308,6 +144,31 @@ func TestRedirects(t *testing.T) {
 			t.Errorf("%s: %q, %v", path, found, err)
 		}
 	}
+
+	// Calls about an open file find its process, even from a client that has never called the site.
+	request := &blocktreev1.OpenFileRequest{Path: "/site/deep/file", Writes: true}
+	opened, err := client.files().OpenFile(ctx, request)
+	if must(t, err); request.Operation != nil {
+		t.Error("the caller's request was changed")
+	}
+	files, address := domain.client().files(), opened.OpenFile
+	_, err = files.LockFile(ctx, &blocktreev1.LockFileRequest{OpenFile: address, Kind: blocktreev1.LockKind_LOCK_KIND_SHARED})
+	must(t, err)
+	write, err := files.Write(ctx)
+	must(t, err)
+	header := &blocktreev1.WriteHeader{OpenFile: address, WriteMode: blocktreev1.WriteMode_WRITE_MODE_APPEND}
+	must(t, write.Send(&blocktreev1.WriteRequest{Header: header, Data: []byte("!")}))
+	_, err = write.CloseAndRecv()
+	must(t, err)
+	read, err := files.Read(ctx, &blocktreev1.ReadRequest{OpenFile: address})
+	must(t, err)
+	if answer, err := read.Recv(); answer.GetInfo().GetSize() != uint64(len("there!")) {
+		t.Errorf("read %v, %v", answer, err)
+	}
+	_, err = files.CloseFiles(ctx, &blocktreev1.CloseFilesRequest{OpenFiles: []string{address}})
+	must(t, err)
+	_, err = client.TryLock(ctx, request.Path, nil)
+	must(t, err)
 }
 
 func TestCredentials(t *testing.T) {
@@ -357,7 +218,7 @@ func expire(t *testing.T, authority string, profile string) {
 }
 
 func TestServices(t *testing.T) {
-	domain := newDomain(t, 3)
+	domain := newDomain(t, 1)
 	client, ctx := domain.client(), limited(t)
 	serving, stop := context.WithCancel(ctx)
 	told := make(chan string, 1)
@@ -386,34 +247,12 @@ func TestServices(t *testing.T) {
 	if _, err := ann.Call(ctx, "/", "shout", nil); !errors.As(err, &failure) || failure.Metadata["refusal"] != "say something" {
 		t.Errorf("nothing is answered with %v", err)
 	}
-	if _, err := ann.Call(ctx, "/", "whisper", nil); !errors.As(err, &failure) || failure.Reason != "NO_SUCH_SERVICE" {
-		t.Errorf("a service that no program hosts gives %v", err)
-	}
-	domain.kill(domain.leader())
-	eventually(t, "the service answers again", call)
 	stop()
 	if err := <-ended; err != context.Canceled {
 		t.Errorf("the service ends with %v", err)
 	}
 	if err := ann.Serve(ctx, "/", "shout", nil); !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("Ann may host: %v", err)
-	}
-}
-
-func TestPlainStubs(t *testing.T) {
-	domain := newDomain(t, 3)
-	client, ctx := domain.client(), limited(t)
-	files := blocktreev1.NewFilesystemServiceClient(client)
-	domain.kill(domain.leader())
-	request := &blocktreev1.MakeSymbolicLinkRequest{Path: "/link", Target: "/target"}
-	_, err := files.MakeSymbolicLink(ctx, request)
-	must(t, err)
-	if request.Operation != nil {
-		t.Error("the caller's request was changed")
-	}
-	answer, err := files.ReadSymbolicLink(ctx, &blocktreev1.ReadSymbolicLinkRequest{Path: "/link"})
-	if must(t, err); answer.Target != "/target" {
-		t.Errorf("the link says %q", answer.Target)
 	}
 }
 

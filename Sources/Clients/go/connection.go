@@ -28,7 +28,7 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 		return &Error{Code: codes.Internal, Message: "the request of " + method + " is no message of the schema"}
 	}
 	fields := message.ProtoReflect().Descriptor().Fields()
-	operation := operation{path: pathOf(message), isRepeatable: isReading(method)}
+	operation := operation{path: pathOf(message), hasTwoPaths: len(pathsOf(message)) > 1, isRepeatable: isReading(method)}
 	operation.subject = strings.Join(pathsOf(message), " to ")
 	operation.isChange = !operation.isRepeatable
 	number := fields.ByName("operation")

@@ -29,6 +29,8 @@ const (
 type operation struct {
 	// Decides which cluster is asked.
 	path string
+	// Whether the request has two paths, which both lie at or below path.
+	hasTwoPaths bool
 	// Begins the text of errors; empty if they name the path anyway.
 	subject string
 	// Whether it changes something, so that only one cluster may perform it.
@@ -319,6 +321,12 @@ func (s *search) redirected(err *Error) error {
 	}
 	// Upwards, or towards the path.
 	if !isWithin(from, to.directory) && !isWithin(s.path, to.directory) {
+		if s.hasTwoPaths {
+			return &Error{
+				Code: codes.FailedPrecondition, Reason: reasonCrossGeneration,
+				Message: "the two paths belong to different clusters: copy instead",
+			}
+		}
 		return err
 	}
 	s.last = nil

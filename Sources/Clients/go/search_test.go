@@ -60,8 +60,8 @@ func (p *scriptedProcess) CancelOperation(
 	return &blocktreev1.CancelOperationResponse{WasApplied: p.wasApplied}, p.answer("cancel", request.Cancelled)
 }
 
-// client starts the process on loopback without TLS, and returns a client that knows only this process.
-func (p *scriptedProcess) client(t *testing.T) *Client {
+// newScriptedClient starts a process on loopback without TLS, and returns a client that knows only this process.
+func newScriptedClient(t *testing.T, p blocktreev1.FilesystemServiceServer) *Client {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	server := grpc.NewServer()
@@ -76,7 +76,10 @@ func (p *scriptedProcess) client(t *testing.T) *Client {
 	anonymous := &profile{folder: t.TempDir()}
 	pool := newConnectionPool(func() (*grpc.ClientConn, error) { return connection, nil }, false)
 	root.add(&process{path: "/process", profile: anonymous, pool: pool})
-	return &Client{Processes: []Process{{Path: "/process"}}, profile: anonymous, clusters: map[string]*cluster{"/": root}}
+	return &Client{
+		background: limited(t),
+		Processes:  []Process{{Path: "/process"}}, profile: anonymous, clusters: map[string]*cluster{"/": root},
+	}
 }
 
 func TestRefusedRetries(t *testing.T) {
@@ -89,21 +92,22 @@ func TestRefusedRetries(t *testing.T) {
 		wasApplied bool
 		calls      string
 		code       codes.Code
+		mayBeDone  bool
 	}{
-		{[]error{exists}, false, "make", exists.Code},
-		{[]error{lost, forgotten}, false, "make make", forgotten.Code},
-		{[]error{lost, exists, nil}, false, "make make cancel", exists.Code},
-		{[]error{lost, exists, nil}, false, "write write cancel", exists.Code},
-		{[]error{lost, exists, lost, nil}, false, "make make cancel cancel", exists.Code},
-		{[]error{lost, exists, nil, nil}, true, "make make cancel make", codes.OK},
-		{[]error{lost, exists, nil, exists}, true, "make make cancel make", exists.Code},
-		{[]error{lost, exists, unknown}, false, "make make cancel", exists.Code},
-		{[]error{lost, exists, forgotten}, false, "make make cancel", exists.Code},
-		{[]error{lost, exists, late}, false, "make make cancel", late.Code},
+		{[]error{exists}, false, "make", exists.Code, false},
+		{[]error{lost, forgotten}, false, "make make", forgotten.Code, true},
+		{[]error{lost, exists, nil}, false, "make make cancel", exists.Code, false},
+		{[]error{lost, exists, nil}, false, "write write cancel", exists.Code, false},
+		{[]error{lost, exists, lost, nil}, false, "make make cancel cancel", exists.Code, false},
+		{[]error{lost, exists, nil, nil}, true, "make make cancel make", codes.OK, false},
+		{[]error{lost, exists, nil, exists}, true, "make make cancel make", exists.Code, true},
+		{[]error{lost, exists, unknown}, false, "make make cancel", exists.Code, true},
+		{[]error{lost, exists, forgotten}, false, "make make cancel", exists.Code, true},
+		{[]error{lost, exists, late}, false, "make make cancel", late.Code, true},
 	} {
 		process := &scriptedProcess{answers: expected.answers, wasApplied: expected.wasApplied}
 		var err error
-		if client := process.client(t); strings.HasPrefix(expected.calls, "write") {
+		if client := newScriptedClient(t, process); strings.HasPrefix(expected.calls, "write") {
 			_, err = client.Upload(limited(t), "/file", strings.NewReader("text"))
 		} else {
 			err = client.Mkdir(limited(t), "/directory")
@@ -111,7 +115,7 @@ func TestRefusedRetries(t *testing.T) {
 		process.mutex.Lock()
 		calls := strings.Join(process.calls, " ")
 		process.mutex.Unlock()
-		if calls != expected.calls || newError(err).Code != expected.code {
+		if calls != expected.calls || newError(err).Code != expected.code || newError(err).MayBeDone != expected.mayBeDone {
 			t.Errorf("%+v: the calls are %q, and the result is %v", expected, calls, err)
 		}
 	}

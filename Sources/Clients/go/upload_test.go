@@ -4,11 +4,18 @@ package blocktree
 
 import (
 	"bufio"
+	"bytes"
+	"context"
+	"errors"
 	"io"
+	"math/rand"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/iotest"
+
+	"example.org/blocktree/blocktreev1"
 )
 
 func TestAnnouncedLength(t *testing.T) {
@@ -26,5 +33,78 @@ func TestAnnouncedLength(t *testing.T) {
 	}
 	if newRepeatedSource(bufio.NewReader(file)).byteCount != nil {
 		t.Error("a stream announces a length")
+	}
+}
+
+func TestRepeatedSources(t *testing.T) {
+	content := make([]byte, 3*keptByteCount)
+	rand.New(rand.NewSource(1)).Read(content)
+	type wrapper struct {
+		io.Reader
+		io.Seeker
+	}
+	for _, cut := range []int64{0, 1, keptByteCount, keptByteCount + 1, int64(len(content)) + 1} {
+		for name, reader := range map[string]io.Reader{
+			"file":       io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))),
+			"stream":     iotest.DataErrReader(bytes.NewReader(content)),
+			"false Seek": wrapper{bytes.NewReader(content), strings.NewReader("")},
+		} {
+			source := newRepeatedSource(reader)
+			io.CopyN(io.Discard, source, cut)
+			var found []byte
+			err := source.restart()
+			if err == nil {
+				found, err = io.ReadAll(source)
+			}
+			if (err == nil) != (name == "file" || cut <= keptByteCount) || err == nil && !bytes.Equal(found, content) {
+				t.Errorf("%s after %d bytes: %d bytes, %v", name, cut, len(found), err)
+			}
+		}
+	}
+	growing := bytes.NewBufferString("first")
+	source := newRepeatedSource(growing)
+	io.ReadAll(source)
+	growing.WriteString(" and more")
+	must(t, source.restart())
+	if found, _ := io.ReadAll(source); string(found) != "first" {
+		t.Errorf("the retry of a complete upload sends %q", found)
+	}
+}
+
+// An explicitProcess accepts only uploads that end explicitly, and answers with their stated length.
+type explicitProcess struct{ scriptedProcess }
+
+func (*explicitProcess) Write(stream blocktreev1.FilesystemService_WriteServer) error {
+	message, err := stream.Recv()
+	if !message.GetHeader().GetEndsExplicitly() {
+		return newInvalidError("ends_explicitly")
+	}
+	for err == nil && message.TotalByteCount == nil {
+		message, err = stream.Recv()
+	}
+	if err != nil {
+		return err
+	}
+	return stream.SendAndClose(&blocktreev1.WriteResponse{Info: &blocktreev1.FileInfo{Size: *message.TotalByteCount}})
+}
+
+func TestUploadEnds(t *testing.T) {
+	client, ctx := newScriptedClient(t, &explicitProcess{}), limited(t)
+	for _, size := range []int64{0, pieceByteCount, pieceByteCount + 1} {
+		if info, err := client.Upload(ctx, "/file", bytes.NewReader(make([]byte, size))); err != nil || info.Size() != size {
+			t.Errorf("%d bytes: %v, %v", size, info, err)
+		}
+		// The error arrives together with the last bytes.
+		broken := io.MultiReader(bytes.NewReader(make([]byte, size)), iotest.ErrReader(io.ErrUnexpectedEOF))
+		if _, err := client.Upload(ctx, "/file", iotest.DataErrReader(broken)); err != io.ErrUnexpectedEOF {
+			t.Errorf("a source that breaks after %d bytes gives %v", size, err)
+		}
+	}
+	writing, cancel := context.WithCancel(ctx)
+	writer := client.Create(writing, "/file")
+	writer.Write([]byte("half"))
+	cancel()
+	if err := <-writer.(*fileWriter).done; !errors.Is(err, context.Canceled) || newError(err).MayBeDone {
+		t.Errorf("a cancelled file that is never closed gives %v", err)
 	}
 }

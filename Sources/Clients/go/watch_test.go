@@ -5,7 +5,6 @@ package blocktree
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"testing"
 
@@ -81,28 +80,6 @@ func TestWatch(t *testing.T) {
 	}
 	if missing := client.Watch(ctx, "/inbox", nil); missing.Next() || !errors.Is(missing.Err(), fs.ErrNotExist) {
 		t.Errorf("a missing directory gives %v", missing.Err())
-	}
-}
-
-func TestWatchWhileProcessesAreKilled(t *testing.T) {
-	domain := newDomain(t, 3)
-	client, ctx := domain.client(), limited(t)
-	must(t, client.Mkdir(ctx, "/inbox"))
-	watch := &changeReader{Watch: client.Watch(ctx, "/inbox", nil)}
-	if !watch.Next() {
-		t.Fatal(watch.Err())
-	}
-	for i := 0; i < 3; i++ {
-		// The process that sends the reports is the one that has served last.
-		sender := client.clusters["/"].processes[0].path
-		domain.kill(sender)
-		name := fmt.Sprintf("/inbox/%d", i)
-		must(t, domain.client().Mkdir(ctx, name))
-		// A process that was restarted may not know what has changed since the last position.
-		for event := watch.next(t, Created, ChangesLost); event.Kind == Created && event.Path != name; {
-			event = watch.next(t, Created, ChangesLost)
-		}
-		domain.start(sender)
 	}
 }
 

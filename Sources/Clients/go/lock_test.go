@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package blocktree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc/codes"
+)
+
+func TestLockMovesToAnotherProcess(t *testing.T) {
+	domain := newDomain(t, 3)
+	client, ctx := domain.client(), limited(t)
+	lock, err := client.Lock(ctx, "/lock", &LockOptions{Shared: true})
+	must(t, err)
+	holder := client.route("/").all()[0].path
+	eventually(t, "the client knows all processes", func() bool { return len(client.route("/").all()) == 3 })
+	must(t, client.Rename(ctx, "/lock", "/renamed"))
+	domain.kill(holder)
+	eventually(t, "a wait ends with its context", func() bool {
+		waiting, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		defer cancel()
+		_, err := client.Lock(waiting, "/renamed", nil)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the wait ends with %v", err)
+		}
+		return newError(err).Reason == "LOCKED"
+	})
+	must(t, lock.Unlock())
+	must(t, lock.Unlock())
+
+	next, err := client.Lock(ctx, "/renamed", nil)
+	must(t, err)
+	client.Close()
+	<-next.Context().Done()
+	expectReason(t, next.Unlock(), "FENCED")
+}
+
+// A lockingProcess has one lock. It has no KeepFiles, so each renewal must move the lock to a new opening.
+type lockingProcess struct {
+	blocktreev1.UnimplementedFilesystemServiceServer
+	leaseMs uint32
+
+	sync.Mutex
+	openCount, grantCount int
+	holder                string
+	// Whether each second grant loses its answer.
+	losesAnswers bool
+	isDown       bool
+}
+
+func (p *lockingProcess) with(body func()) {
+	p.Lock()
+	defer p.Unlock()
+	body()
+}
+
+func (p *lockingProcess) OpenFile(context.Context, *blocktreev1.OpenFileRequest) (*blocktreev1.OpenFileResponse, error) {
+	p.Lock()
+	defer p.Unlock()
+	if p.isDown {
+		return nil, &Error{Code: codes.Unavailable}
+	}
+	p.openCount++
+	name := fmt.Sprint(p.openCount)
+	return &blocktreev1.OpenFileResponse{OpenFile: name, Holder: []byte(name)}, nil
+}
+
+func (p *lockingProcess) LockFile(
+	_ context.Context, request *blocktreev1.LockFileRequest,
+) (*blocktreev1.LockFileResponse, error) {
+	p.Lock()
+	defer p.Unlock()
+	if string(request.FormerHolder) != p.holder && request.OpenFile != p.holder {
+		return nil, newFencedError()
+	}
+	p.holder = request.OpenFile
+	if p.grantCount++; p.losesAnswers && p.grantCount%2 == 1 {
+		return nil, &Error{Code: codes.Unavailable}
+	}
+	return &blocktreev1.LockFileResponse{LeaseMs: p.leaseMs, Holder: []byte(p.holder)}, nil
+}
+
+func (p *lockingProcess) CloseFiles(
+	_ context.Context, request *blocktreev1.CloseFilesRequest,
+) (*blocktreev1.CloseFilesResponse, error) {
+	p.Lock()
+	defer p.Unlock()
+	if contains(request.OpenFiles, p.holder) {
+		p.holder = ""
+	}
+	return &blocktreev1.CloseFilesResponse{}, nil
+}
+
+func TestLockSurvivesLostAnswers(t *testing.T) {
+	process := &lockingProcess{leaseMs: 600_000, losesAnswers: true}
+	lock, err := newScriptedClient(t, process).TryLock(limited(t), "/lock", nil)
+	must(t, err)
+	must(t, lock.Unlock())
+	process.with(func() {
+		if process.grantCount < 4 || process.holder != "" {
+			t.Errorf("after %d grants, the holder is %q", process.grantCount, process.holder)
+		}
+	})
+}
+
+func TestLostLocksAreReported(t *testing.T) {
+	for _, isDown := range []bool{false, true} {
+		process := &lockingProcess{leaseMs: 600_000}
+		if isDown {
+			process.leaseMs = 3_200
+		}
+		lock, err := newScriptedClient(t, process).Lock(limited(t), "/lock", nil)
+		must(t, err)
+		process.with(func() { process.holder, process.isDown = "another client", isDown })
+		<-lock.Context().Done()
+		expectReason(t, lock.Err(), "FENCED")
+		expectReason(t, lock.Unlock(), "FENCED")
+	}
+}
