@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import grpc
 
-from ._connection import Connection, Method
+from ._connection import Connection, Method, closed
 from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, was_not_sent
 from ._fork import GUARD
 from ._paths import parent
@@ -75,7 +75,7 @@ class Process:
         limit = ANONYMOUS_CALL_COUNT_MAX if self._profile.is_anonymous else CALL_COUNT_MAX
         with GUARD.lock:
             if self._is_closed:
-                raise make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED")
+                raise closed()
             if self._connections and self._connections[0].is_inherited:
                 self._connections = []
             for connection in self._connections:

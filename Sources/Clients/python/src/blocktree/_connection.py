@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from ._errors import from_call, make_error
+from ._errors import Error, from_call, make_error
 from ._fork import GUARD
 
 
@@ -25,6 +25,15 @@ class Method(NamedTuple):
     parse: Callable[[bytes], Any]
 
 
+# A call without effects that normally runs until it is cancelled.
+ENDLESS: Method = Method("unary_stream", "/grpc.health.v1.Health/Watch", bytes, bytes)
+INTERRUPT_ATTEMPT_COUNT: int = 10
+
+
+def closed() -> Error:
+    return make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED")
+
+
 class Connection:
     """A channel that counts its running calls."""
 
@@ -33,6 +42,7 @@ class Connection:
         self._methods: dict[str, Any] = {}
         self._running: set[object] = set()
         self._pid: int = os.getpid()
+        self._is_closed: bool = False
         GUARD.track(channel)
 
     @property
@@ -46,38 +56,58 @@ class Connection:
 
     def close(self) -> None:
         if not self.is_inherited:
-            self._channel.close()
+            with GUARD.lock:
+                self._is_closed = True
+                self._channel.close()
 
     def call(self, method: Method) -> Callable[..., Any]:
-        """The function that a generated stub would have. For "stream_unary", the function returns a future."""
-        return functools.partial(self._invoke, method)
+        """The function that a generated stub would have."""
+        return functools.partial(self._answer if method.kind.endswith("unary") else self.begin, method)
 
-    def _invoke(self, method: Method, *arguments: Any, **options: Any) -> Any:
+    def begin(self, method: Method, *arguments: Any, **options: Any) -> Any:
+        """Begins a call, and returns its future or its stream of answers."""
         token = object()
-        tables = (self._running, GUARD.running)
-        continues = False
 
         def end() -> None:
-            for table in tables:
-                table.discard(token)
+            self._running.discard(token)
+            GUARD.running.pop(token, None)
 
-        try:
-            with GUARD.lock:
-                for table in tables:
-                    table.add(token)
-                begin = self._methods.get(method.name)
-                if begin is None:
-                    make = getattr(self._channel, method.kind)
-                    begin = self._methods[method.name] = make(method.name, method.serialize, method.parse)
-            if method.kind == "unary_unary":
-                return begin(*arguments, **options)
-            call = (begin.future if method.kind == "stream_unary" else begin)(*arguments, **options)
-            continues = call.add_callback(end)
+        with GUARD.lock:
+            function = self._function(method)
+            call = (function.future if method.kind.endswith("unary") else function)(*arguments, **options)
             GUARD.track(call)
-            return call
-        finally:
-            if not continues:
+            self._running.add(token)
+            GUARD.running[token] = self._interrupt
+            if not call.add_callback(end):
                 end()
+        return call
+
+    def _answer(self, method: Method, *arguments: Any, **options: Any) -> Any:
+        if method.kind == "unary_unary" and threading.active_count() == 1:
+            # A blocking call is faster. A fork could not pause it, but no other thread exists that could fork.
+            return self._function(method)(*arguments, **options)
+        call = self.begin(method, *arguments, **options)
+        try:
+            return call.result()
+        finally:
+            call.cancel()  # Has an effect only if the program was interrupted.
+
+    def _function(self, method: Method) -> Any:
+        if self._is_closed:
+            raise closed()
+        if method.name not in self._methods:
+            make = getattr(self._channel, method.kind)
+            self._methods[method.name] = make(method.name, method.serialize, method.parse)
+        return self._methods[method.name]
+
+    def _interrupt(self, function: Callable[[], None]) -> bool:
+        """Runs a function in the channel's thread, as the callback of a cancelled call. Needs no answer."""
+        for _ in range(0 if self._is_closed else INTERRUPT_ATTEMPT_COUNT):
+            call = self._function(ENDLESS)(b"", wait_for_ready=True)
+            if call.add_callback(function):
+                call.cancel()
+                return True
+        return False
 
 
 class Stream:
@@ -85,7 +115,7 @@ class Stream:
 
     def __init__(self, connection: Connection, method: Method, request: object) -> None:
         self._connection: Connection = connection
-        self._call: Any = connection.call(method)(request)
+        self._call: Any = connection.begin(method, request)
 
     def next(self) -> Any:
         """Waits for the next answer. Returns None at the end, and raises Error after a failure."""

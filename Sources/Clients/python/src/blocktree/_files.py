@@ -114,7 +114,7 @@ class Upload:
                     return
                 message = fs.WriteRequest()
 
-        call = connection.call(WRITE)(requests())
+        call = connection.begin(WRITE, requests())
         calls.append(call)
         attempt.set()
         try:

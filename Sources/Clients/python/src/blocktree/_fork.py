@@ -5,13 +5,18 @@ from __future__ import annotations
 
 import ctypes
 import os
-import sys
 import threading
 import time
 import weakref
+from collections.abc import Callable
 
-# A thread that waits in gRPC's core returns for the GIL every 0.2 seconds, to check for signals.
-PARKING_SECONDS: float = 0.25
+# How long a fork waits for a thread of gRPC to pause.
+PAUSE_TIMEOUT: float = 5.0
+# Time for other threads to finish their last step in gRPC, and for data in transit to arrive.
+SETTLING_SECONDS: float = 0.02
+
+#: Runs a function in the thread that waits for the events of a channel. Returns False if the channel is closed.
+Interrupter = Callable[[Callable[[], None]], bool]
 
 
 class ForkGuard:
@@ -24,13 +29,13 @@ class ForkGuard:
     def __init__(self) -> None:
         #: Protects all state that threads share. A fork holds it, so a child inherits no half-made change.
         self.lock: threading.RLock = threading.RLock()
-        #: A token for each running call. Add tokens under the lock.
-        self.running: set[object] = set()
+        #: The channel of each running call, by a token. Begin calls under the lock.
+        self.running: dict[object, Interrupter] = {}
         #: Whether this is a child in which gRPC would hang, because its environment has turned the reset off.
         self.is_grpc_broken: bool = False
         self._tracked: weakref.WeakSet[object] = weakref.WeakSet()
         self._inherited: list[object] = []
-        self._switch_interval: float = sys.getswitchinterval()
+        self._has_forked: threading.Event = threading.Event()
         if hasattr(os, "register_at_fork"):
             os.register_at_fork(before=self._prepare, after_in_parent=self._resume, after_in_child=self._begin_child)
 
@@ -41,24 +46,22 @@ class ForkGuard:
 
     def _prepare(self) -> None:
         self.lock.acquire()
-        self._switch_interval = sys.getswitchinterval()
-        if self._tracked:
-            time.sleep(0.005)  # Lets short and cancelled calls end. No further call can begin.
-        if self.running:
-            self._park_threads()
         self._inherited = list(self._tracked)
+        has_forked = self._has_forked = threading.Event()
+        paused = threading.Semaphore(0)
 
-    def _park_threads(self) -> None:
-        """Keeps the GIL until the other threads have left gRPC's core to wait for it."""
-        sys.setswitchinterval(2 * PARKING_SECONDS)
-        time.sleep(0.01)  # Threads that already wait for the GIL still use the former interval.
-        sleep_with_gil = ctypes.PyDLL(None).usleep
-        end = time.monotonic() + PARKING_SECONDS
-        while time.monotonic() < end:
-            sleep_with_gil(10_000)
+        def pause() -> None:
+            paused.release()
+            has_forked.wait()
+
+        for interrupt in set(self.running.copy().values()):
+            if interrupt(pause):
+                paused.acquire(timeout=PAUSE_TIMEOUT)
+        if self._inherited and threading.active_count() > 1:
+            time.sleep(SETTLING_SECONDS)
 
     def _resume(self) -> None:
-        sys.setswitchinterval(self._switch_interval)
+        self._has_forked.set()
         self._inherited = []
         self.lock.release()
 
@@ -69,7 +72,8 @@ class ForkGuard:
             self.is_grpc_broken = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in ("0", "false", "no")
         self._tracked.clear()
         self.running.clear()
-        self._resume()
+        self._inherited = []
+        self.lock.release()
 
 
 GUARD: ForkGuard = ForkGuard()

@@ -43,8 +43,6 @@ def ask(connection: Connection, name: str, request: Any, timeout: float) -> Any:
         return connection.call(method)(request, timeout=timeout)
     except grpc.RpcError as cause:
         raise from_call(cause) from None
-    except ValueError:
-        raise make_error("the connection to the domain was closed", grpc.StatusCode.CANCELLED, "CLOSED") from None
 
 
 def can_move(error: Error) -> bool:

@@ -143,12 +143,6 @@ class FollowingChannel:
                 first, request = head[0].header if head else None, itertools.chain(head, request)
             path = process_of(first)
             connection = self._router.cluster_of(path).preferring(path)[0].connection
-            call = connection.call(method)(request, *arguments, **options)
-            if method.kind != "stream_unary":
-                return call
-            try:
-                return call.result()
-            finally:
-                call.cancel()
+            return connection.call(method)(request, *arguments, **options)
 
         return begin

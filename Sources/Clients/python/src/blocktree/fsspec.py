@@ -100,7 +100,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self._permanent: bool = permanent
         self._check_domain(domain_id)
         # The inherited methods must refuse URLs of other domains, too, which a class method cannot recognize.
-        vars(self)["_strip_protocol"] = self._path
+        self.__dict__["_strip_protocol"] = self._path
 
     # Names
 

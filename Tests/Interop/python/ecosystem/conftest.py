@@ -1,0 +1,27 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Fixtures for a running node. BLOCKTREE_PROFILE names the profile of its owner."""
+
+import uuid
+
+import blocktree
+import pytest
+
+
+@pytest.fixture(scope="session")
+def domain():
+    with blocktree.connect(timeout=300) as domain:
+        yield domain
+
+
+@pytest.fixture
+def folder(domain):
+    path = f"/ecosystem/{uuid.uuid4().hex}"
+    domain.make_directory(path, parents=True)
+    return path
+
+
+@pytest.fixture
+def path(domain, folder):
+    """A file with the content "former"."""
+    domain.write(f"{folder}/file", b"former")
+    return f"{folder}/file"
