@@ -12,7 +12,7 @@ struct ByteSizeTests {
   @Test("Common spellings are understood, and unclear ones are refused")
   func spellings() {
     let sizes: [String: UInt64] = [
-      "0": 0, "50g": 50 << 30, "1.5 GiB": 3 << 29, "2kB": 2_000, "1,025 bytes": 1_025, "1.1K": 1_126, "15E": 15 << 60,
+      "0": 0, "50g": 50 << 30, "1.5 GiB": 3 << 29, "2kB": 2_048, "1,025 bytes": 1_025, "1.1K": 1_126, "15E": 15 << 60,
     ]
     for (text, size) in sizes { #expect(ByteSize.parse(text) == size, "\(text)") }
     for text in ["", "G", "-1", "1.5", "1,5", "1,500G", "1.G", "1.2.3K", "16E", "1 2", "5X", "1e3", "(1)", "1K ()"] {
@@ -28,7 +28,7 @@ struct ByteSizeTests {
       #expect(ByteSize.parse(Format.exactSize(size)) == size)
       // Above this, printing rounds to the precision of a Double.
       let printed = Format.size(size % (1 << 48))
-      #expect(ByteSize.parse(printed).map(Format.size) == printed)
+      for suffix in ["", "B"] { #expect(ByteSize.parse(printed + suffix).map(Format.size) == printed) }
       _ = ByteSize.parse(String(Format.exactSize(size).filter { _ in random.bool() }))
     }
   }

@@ -9,7 +9,7 @@ package enum ByteSize {
 
   /// Returns the number of bytes, rounded down; nil if the text is malformed or the number is too large.
   ///
-  /// `K` and `KiB` are 1,024 bytes, and `kB` is 1,000; likewise up to `E`, in any case. Of `1.1 KiB (1,025 bytes)`, the
+  /// `K`, `KB` and `KiB` are all 1,024 bytes; likewise up to `E`, in any case. Of `1.1 KiB (1,025 bytes)`, the
   /// exact number counts.
   ///
   /// - Parameter defaultUnit: the bytes for which a number without a unit stands. Such a number must be whole.
@@ -32,11 +32,8 @@ package enum ByteSize {
 
   private static func unit(_ name: String) -> UInt64? {
     if ["b", "byte", "bytes"].contains(name) { return 1 }
-    let bases: [Substring: UInt64] = ["": 1_024, "i": 1_024, "ib": 1_024, "b": 1_000]
-    guard let index = Array("kmgtpe").firstIndex(where: { $0 == name.first }), let base = bases[name.dropFirst()] else {
-      return nil
-    }
-    return repeatElement(base, count: index + 1).reduce(1, *)
+    guard ["", "b", "i", "ib"].contains(name.dropFirst()) else { return nil }
+    return Array("kmgtpe").firstIndex { $0 == name.first }.map { (index: Int) -> UInt64 in 1_024 << (10 * index) }
   }
 
   /// Commas must separate thousands, so that a decimal comma is not misread.
