@@ -26,7 +26,7 @@ final class KeptDomain: Sendable {
     let isOn = Mutex(true)
   }
 
-  init(limit: UInt64 = 1 << 30) throws {
+  init(limit: UInt64 = 1 << 30, root: TreePath = .root) throws {
     let (scratch, connection) = (try Scratch(), ConnectionSwitch())
     let context = ReadcapContext(
       domain: DomainID(rootKey: SigningKey().verifyingKey), generation: 0, inode: 0, epoch: 0,
@@ -34,7 +34,7 @@ final class KeptDomain: Sendable {
     let store = try OfflineStore(
       "\(scratch.path)/store", keys: PrincipalKeys(), context: context,
       space: OfflineSpace(byteCountMax: limit, freeByteCountMin: 0), mountPoint: "/mnt")
-    self.copy = OfflineCopy(store, of: .root, rescueCommand: "rescue")
+    self.copy = OfflineCopy(store, of: root, rescueCommand: "rescue")
     self.reachability = DomainReachability { connection.isOn.withLock { $0 } }
     self.tree = OfflineTree(self.domain, self.copy, self.reachability)
     (self.scratch, self.isConnected) = (scratch, connection)

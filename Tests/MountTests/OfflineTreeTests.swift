@@ -147,6 +147,20 @@ struct OfflineTreeTests {
     }
   }
 
+  @Test("Permissions are checked again after a change above the mounted directory")
+  func closedAbove() async throws {
+    let kept = try KeptDomain(root: TreePath(parsing: "/d"))
+    _ = try await kept.domain.makeDirectory(kept.copy.root, mode: 0o755)
+    try await kept.write("secret", to: "/d/a")
+    try await kept.synchronized { synchronizer in
+      try await eventually("the first check has ended") { kept.domain.count("describe") > 4 }
+      #expect(synchronizer.status.keptFileCount == 1)
+      try kept.domain.edit("/d/a") { $0.mode = 0 }
+      try kept.domain.edit("/") { $0.mode = 0o700 }
+      try await eventually { synchronizer.status.keptFileCount == 0 }
+    }
+  }
+
   @Test("Files beyond the limit are reported, and all others are kept")
   func limit() async throws {
     let kept = try KeptDomain(limit: 20_000)

@@ -18,7 +18,7 @@ struct OfflineDirectory: Hashable, Sendable {
     var replacedID: FileID?
 
     /// Whether the file has content to copy.
-    var hasContent: Bool { self.type != .directory && self.type != .symbolicLink }
+    var hasContent: Bool { self.type == .file }
   }
 
   private static let label = "blocktree/offline/directory"

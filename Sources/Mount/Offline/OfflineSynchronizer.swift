@@ -197,8 +197,12 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await self.watch(path, report) }
       group.addTask {
+        var permissions = PermissionsAbove()
+        _ = await permissions.update(above: path, in: self.live)
         while true {
           try await Task.sleep(for: self.rootCheckInterval)
+          guard self.reachability.isReachable else { continue }
+          if await permissions.update(above: path, in: self.live) { self.addScan(of: path) }
           do {
             guard try await self.live.describe(PathAndFileID(path)).id == id else { throw RootReplaced() }
           } catch let error as BlocktreeError where !Self.isRefusal(error) {
@@ -477,7 +481,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       return false
     }
     self.note("\(self.copy.root): a cluster was recovered; the kept files are compared with the domain")
-    self.state.withLock { ($0.work, $0.mustSetAside) = (OfflineWork(), false) }
+    self.state.withLock { ($0.work, $0.mustSetAside, $0.loggedSetAsideAdvice) = (OfflineWork(), false, nil) }
     self.addScan(of: self.copy.root)
     return true
   }
