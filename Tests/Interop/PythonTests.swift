@@ -63,6 +63,17 @@ extension OtherLanguageTests {
       #expect(try await Scene.current.checks("package.py") == Self.checks)
     }
 
+    @Test("the package works with forks, file objects and fsspec")
+    func ecosystem() async throws {
+      let scene = try Scene.current
+      var environment = scene.pythonEnvironment
+      environment["BLOCKTREE_PROFILE"] = "\(scene.directory)/node/profile"
+      let options = ["--quiet", "--tb=short", "-p", "no:cacheprovider", "--basetemp=\(scene.directory)/pytest"]
+      let end = try await Program.run(
+        Installed.python, ["-m", "pytest", "\(Installed.clients)/python/ecosystem"] + options, environment: environment)
+      #expect(end.status == 0, "\(end.output)\(end.errors)")
+    }
+
     @Test("the package has the version of the programs")
     func version() async throws {
       let question = "import importlib.metadata; print(importlib.metadata.version('blocktree'))"

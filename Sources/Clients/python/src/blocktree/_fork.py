@@ -4,12 +4,16 @@
 from __future__ import annotations
 
 import ctypes
+import importlib
 import os
 import threading
 import time
 import weakref
 from collections.abc import Callable
 
+# Unset, gRPC resets its core in a child. Turned on, it also pauses its threads by itself. Turned off, it does neither.
+FORK_SUPPORT: str = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
+PAUSES_ITSELF: bool = FORK_SUPPORT in ("1", "true", "yes")
 # How long a fork waits for a thread of gRPC to pause.
 PAUSE_TIMEOUT: float = 5.0
 # Time for other threads to finish their last step in gRPC, and for data in transit to arrive.
@@ -43,6 +47,9 @@ class ForkGuard:
         """Registers a channel or call. A child never frees it: its finalizer would wait for the parent's threads."""
         with self.lock:
             self._tracked.add(resource)
+            if PAUSES_ITSELF:
+                # gRPC would cancel the channel's calls in the child, and hang there. It has no public way to opt out.
+                importlib.import_module("grpc._cython.cygrpc").fork_unregister_channel(resource)
 
     def _prepare(self) -> None:
         self.lock.acquire()
@@ -55,7 +62,7 @@ class ForkGuard:
             has_forked.wait()
 
         for interrupt in set(self.running.copy().values()):
-            if interrupt(pause):
+            if not PAUSES_ITSELF and interrupt(pause):
                 paused.acquire(timeout=PAUSE_TIMEOUT)
         if self._inherited and threading.active_count() > 1:
             time.sleep(SETTLING_SECONDS)
@@ -69,7 +76,7 @@ class ForkGuard:
         if self._inherited:
             # A variable would not be enough, because Python clears variables at exit.
             ctypes.pythonapi.Py_IncRef(ctypes.py_object(self._inherited))
-            self.is_grpc_broken = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in ("0", "false", "no")
+            self.is_grpc_broken = FORK_SUPPORT in ("0", "false", "no")
         self._tracked.clear()
         self.running.clear()
         self._inherited = []
