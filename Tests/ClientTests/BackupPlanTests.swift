@@ -4,7 +4,8 @@ import BlocktreeClient
 import Foundation
 import TestSupport
 import Testing
-import btrpc
+
+@testable import btrpc
 
 @Suite("Scheduled backups")
 struct BackupPlanTests {
@@ -101,8 +102,8 @@ struct BackupPlanTests {
     try BackupPlans.change(directory) { $0.append(plan) }
     #expect(try BackupPlans.read(directory) == [plan])
     try "{}".write(toFile: "\(directory)/backups.json", atomically: true, encoding: .utf8)
-    let error = #expect(throws: (any Error).self) { try BackupPlans.read(directory) }
-    #expect(error.map { "\($0)" }?.contains("\"plans\" is missing") == true)
+    let error = #expect(throws: CommandFailure.self) { try BackupPlans.read(directory) }
+    #expect(error?.message.contains("\"plans\" is missing") == true)
     #expect(throws: (any Error).self) { try BackupPlans.change(directory) { $0 = [] } }
     #expect(try String(contentsOfFile: "\(directory)/backups.json", encoding: .utf8) == "{}")
   }

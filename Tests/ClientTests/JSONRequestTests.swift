@@ -22,7 +22,7 @@ struct JSONRequestTests {
     ]
     for (text, words) in cases {
       let error = #expect(throws: CommandFailure.self) { try Write.decode(text) }
-      #expect(error.map { "\($0)" }?.contains(words) == true, "\(text): \(error as Any)")
+      #expect(error?.message.contains(words) == true, "\(text): \(error as Any)")
     }
     #expect(try Write.decode("\u{feff}" + #"{"header": {"path": "/f"}}"#).header.path == "/f")
   }
