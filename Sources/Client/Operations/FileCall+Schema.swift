@@ -109,19 +109,22 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
     get { self.header.operation }
     set { self.header.operation = newValue }
   }
-  /// False for a write in place by path: the process performs it in several steps, and could not recognise a retry.
-  var takesOperationID: Bool { [.replace, .create, .copy, .replaceUnchanged].contains(self.header.writeMode) }
+  /// False for a write at an offset by path: the process performs it in several steps, and could not recognise a retry.
+  var takesOperationID: Bool { self.writesWholeFile || self.appendsByPath }
+  private var writesWholeFile: Bool { [.replace, .create, .copy, .replaceUnchanged].contains(self.header.writeMode) }
+  private var appendsByPath: Bool { self.header.writeMode == .append && self.header.openFile.isEmpty }
   var transferByteCount: Int { self.data.count + 256 }
   var messageByteCount: Int { self.data.count + 256 }
 
   /// Only a write of a whole file replaces a file.
-  mutating func applyTrashRuleToReplaced() { self.header.replacedToTrash = self.takesOperationID }
+  mutating func applyTrashRuleToReplaced() { self.header.replacedToTrash = self.writesWholeFile }
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {
-    guard self.takesOperationID else { return }
+    guard self.writesWholeFile else { return }
     (self.header.replacedToTrash, self.header.keptSeconds) = (true, seconds)
   }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
+    if self.appendsByPath, self.hasOperation { return try await self.sendInSession(over: connection, options) }
     let response = try await connection.filesystem.write(options: options) { stream in
       var request = self
       request.header.announcedByteCount = UInt64(self.data.count)
@@ -129,6 +132,23 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
       try await stream.write(request)
     }
     return .info(response.info)
+  }
+
+  /// `Write` accepts no operation id for an append by path, but `Session` does.
+  private func sendInSession(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
+    let operation = Blocktree_V1_FilesystemOperation.with { ($0.id, $0.write) = (1, self) }
+    let outcome: Outcome? = try await connection.filesystem.session(options: options) { stream in
+      try await stream.write(.with { $0.operations = [operation] })
+    } onResponse: { response in
+      var outcome: Outcome?
+      for try await message in response.messages { outcome = outcome ?? message.results.first?.result }
+      return outcome
+    }
+    guard let outcome else {
+      throw BlocktreeError(code: .unavailable, message: "The process stopped before it answered.", retry: .elsewhere)
+    }
+    if case .failure(let failure) = outcome { throw BlocktreeError(failure) }
+    return outcome
   }
 }
 
