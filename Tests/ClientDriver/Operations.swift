@@ -73,14 +73,17 @@ final class Operations: Sendable {
   private func stream(_ file: FileHandle, to path: String, _ request: Request, _ exchange: Exchange) async throws {
     let (cancellations, cancellation) = AsyncStream.makeStream(of: Void.self)
     let source = AsyncThrowingStream<[UInt8], any Error> {
-      if try Int(file.offset()) == request.at {
-        if request.then == "fail" { throw CocoaError(.fileReadCorruptFile) }
-        if request.then == "cancel" { cancellation.yield() }
-        // The cancellation ends the pause, too.
+      let untilPause = try (request.at ?? -1) - Int(file.offset())
+      if untilPause == 0 {
         await exchange.pause()
-        if request.then == "cancel" { return nil }
+        if request.then == "fail" { throw CocoaError(.fileReadCorruptFile) }
+        if request.then == "cancel" {
+          cancellation.yield()
+          while !Task.isCancelled { try? await Task.sleep(for: .seconds(1)) }
+          return nil
+        }
       }
-      return try file.read(upToCount: 64 << 10).flatMap { $0.isEmpty ? nil : Array($0) }
+      return try file.read(upToCount: untilPause > 0 ? untilPause : 64 << 10).flatMap { $0.isEmpty ? nil : Array($0) }
     }
     let upload = Task {
       defer { cancellation.finish() }

@@ -55,6 +55,7 @@ def refusals_have_their_reason(scene: Scene, client: Driver) -> None:
     client.start("stat", scene.file).fails("NOT_FOUND")
     client.start("upload", scene.file + "/below", file=source).fails("NOT_FOUND")
     client.start("stream", scene.directory, file=source).fails("IS_DIRECTORY")
+    client.start("append", scene.directory, text="new").fails("IS_DIRECTORY")
     client.do("write", scene.file, text="")
     client.start("mkdir", scene.file).fails("ALREADY_EXISTS")
     client.start("remove", scene.directory).fails("NOT_EMPTY")
@@ -66,6 +67,9 @@ def redirects_are_followed(scene: Scene, client: Driver) -> None:
     site = scene.site_directory()
     source, content = scene.source(2 * MIB)
     client.do("upload", f"{site}/a", file=source)
+    # A new client does not know the route yet.
+    scene.connect().do("append", f"{site}/a", text="x" * MIB)
+    content += b"x" * MIB
     client.do("rename", f"{site}/a", to=f"{site}/b")
     expect_equal(scene.content(f"{site}/b"), content)
     expect_equal(client.do("list", site), ["b"])
@@ -193,7 +197,7 @@ def workers_store_all_their_files(scene: Scene, client: Driver) -> None:
 def overtaken_upload_succeeds(scene: Scene, client: Driver) -> None:
     source, content = scene.source(6 * MIB)
     empty, _ = scene.source(0)
-    slow = client.start("stream", scene.file, file=source, at=5 * MIB, then="pause")
+    slow = client.start("stream", scene.file, file=source, at=5 * MIB, then="continue")
     slow.events("paused")
     # A session remembers 1,024 operations, and a page has 1,000 names.
     names = [str(number) for number in range(1040)]
@@ -247,10 +251,14 @@ def files_of_all_sizes_are_whole(scene: Scene, client: Driver) -> None:
 def check_abandoned_streams(scene: Scene, client: Driver, incident: str) -> None:
     source, _ = scene.source(2 * MIB)
     scene.put(scene.file, FORMER)
-    # The end of a stream can race with its cancellation, so each case runs twice.
-    for at in [0, 128 * KIB, 320 * KIB, 2 * MIB] * 2:
+    for at in [0, 1, 4, 100, KIB, 128 * KIB, 300_000, 2 * MIB]:
         for path in [scene.file, scene.file + "-new"]:
-            client.start("stream", path, file=source, at=at, then=incident).fails(may_be_done=None)
+            stream = client.start("stream", path, file=source, at=at, then=incident)
+            stream.events("paused")
+            # On an idle connection, a wrong normal end of the stream is likely to overtake the cancellation.
+            expect_equal(client.do("stat", scene.file), len(FORMER))
+            stream.resume()
+            stream.fails(may_be_done=None)
     expect_equal(scene.content(scene.file), FORMER)
     expect_equal(scene.names(), ["file"])
 
@@ -281,7 +289,7 @@ def interrupted_transfers_of_a_file_are_whole(scene: Scene, client: Driver) -> N
 def check_interrupted_stream(scene: Scene, client: Driver, at: int, interrupt: Callable[[], None]) -> None:
     source, content = scene.source(at + MIB)
     scene.put(scene.file, FORMER)
-    stream = client.start("stream", scene.file, file=source, at=at, then="pause")
+    stream = client.start("stream", scene.file, file=source, at=at, then="continue")
     stream.events("paused")
     interrupt()
     stream.resume()

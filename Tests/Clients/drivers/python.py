@@ -83,17 +83,15 @@ class Request:
         with open(file, "rb") as source:
             domain.write(path, source)
 
-    def stream(self, path: str, file: str, at: int = -1, then: str = "") -> None:
+    def stream(self, path: str, file: str, at: int = 0, then: str = "") -> None:
         def pieces() -> Iterator[bytes]:
             with open(file, "rb") as source:
-                while True:
-                    if source.tell() == at:
-                        if then != "pause":
-                            raise EOFError if then == "fail" else KeyboardInterrupt
-                        self._pause()
-                    if not (piece := source.read(64 << 10)):
-                        return
-                    yield piece
+                if then:
+                    yield source.read(at)
+                    self._pause()
+                    if then != "continue":
+                        raise EOFError if then == "fail" else KeyboardInterrupt
+                yield from iter(lambda: source.read(64 << 10), b"")
 
         domain.write(path, Wrapped(pieces()))
 

@@ -163,7 +163,7 @@ func (r *request) upload(ctx context.Context, cancel func()) error {
 		return err
 	}
 	defer file.Close()
-	source, start := io.Reader(file), io.LimitReader(file, r.At)
+	source, start := io.Reader(file), io.MultiReader(io.LimitReader(file, r.At), incident(r.pause))
 	switch {
 	case r.Then == "cancel":
 		writer := client.Create(ctx, r.Path)
@@ -174,8 +174,8 @@ func (r *request) upload(ctx context.Context, cancel func()) error {
 		return writer.Close()
 	case r.Then == "fail":
 		source = io.MultiReader(start, iotest.ErrReader(io.ErrUnexpectedEOF))
-	case r.Then == "pause":
-		source = io.MultiReader(start, incident(r.pause), file)
+	case r.Then == "continue":
+		source = io.MultiReader(start, file)
 	case r.Op == "stream":
 		source = io.MultiReader(file)
 	}
