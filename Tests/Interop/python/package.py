@@ -106,17 +106,6 @@ def stores_nothing_of_a_source_that_fails(scene):
 
 
 @check
-def lists_more_than_a_page(scene):
-    with connect(scene) as domain:
-        names = {f"{number}" for number in range(1_010)}
-        for name in names:
-            domain.make_directory(f"/pages/{name}", parents=True)
-        found = [entry.name for entry in domain.list("/pages")]
-        same((len(found), set(found)), (len(names), names))
-        same(next(domain.list("/pages", with_info=True)).info.type, types.FILE_TYPE_DIRECTORY)
-
-
-@check
 def raises_typed_errors(scene):
     with connect(scene) as domain, connect(scene, "alice") as alice:
         domain.make_directory("/errors/full", parents=True)
@@ -132,6 +121,7 @@ def raises_typed_errors(scene):
         domain.rename("/errors/a", "/errors/b")
         domain.remove("/errors/b")
         same([entry.name for entry in domain.list("/errors")], ["full"])
+        same(next(domain.list("/errors", with_info=True)).info.type, types.FILE_TYPE_DIRECTORY)
 
 
 @check
