@@ -217,7 +217,7 @@ simulate-defects: ## Builds programs with deliberate bugs into .build/defects, a
 	$(build-defective) simulate-domain
 	.build/defects/release/simulate-domain --defects --jobs $(JOBS) --seeds $(SEEDS) --from $(FROM)
 
-# Names of files in Tests/simulate-system/scenarios, without `.steps`. Empty for all.
+# Names of files in Tests/Simulation/simulate-system/scenarios, without `.steps`. Empty for all.
 SCENARIO ?=
 
 .PHONY: simulate-cluster
@@ -228,13 +228,13 @@ simulate-cluster: ## Runs real processes of a cluster in simulated machines: eac
 	scripts/swift build --product btrpc
 	scripts/simulate-cluster $(SEEDS) $(FROM) $(SCENARIO)
 
-compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/SimulatedSystem/include
+compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simulation/SimulatedSystem/include
 
-.build/simulated-system/libSimulatedSystem.so: $(wildcard Tests/SimulatedSystem/*.[ch] Tests/SimulatedSystem/include/*.h)
+.build/simulated-system/libSimulatedSystem.so: $(wildcard Tests/Simulation/SimulatedSystem/*.[ch] Tests/Simulation/SimulatedSystem/include/*.h)
 	@mkdir -p $(@D)
 	$(compile-simulator) -shared -fPIC -o $@ $(filter %.c,$^)
 
-.build/simulated-system/simulate-system: Tests/simulate-system/main.c Tests/SimulatedSystem/include/SimulatedSystem.h
+.build/simulated-system/simulate-system: Tests/Simulation/simulate-system/main.c Tests/Simulation/SimulatedSystem/include/SimulatedSystem.h
 	@mkdir -p $(@D)
 	$(compile-simulator) -o $@ $<
 

@@ -59,14 +59,22 @@ extension Target.Dependency {
   static let x509 = product(name: "X509", package: "swift-certificates")
 }
 
-func module(
-  _ name: String, _ dependencies: [Target.Dependency], path: String? = nil, settings: [SwiftSetting] = strict
-) -> Target {
-  .target(name: name, dependencies: dependencies, path: path, swiftSettings: settings)
+func module(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting] = strict) -> Target {
+  .target(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-  .testTarget(name: name, dependencies: dependencies, swiftSettings: testSettings)
+func program(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting]) -> Target {
+  .executableTarget(name: name, dependencies: dependencies, swiftSettings: settings)
+}
+
+func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+  .testTarget(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: testSettings)
+}
+
+/// Places each target in the subfolder with its name.
+func folder(_ path: String, _ targets: [Target]) -> [Target] {
+  for target in targets { target.path = "\(path)/\(target.name)" }
+  return targets
 }
 
 let package = Package(
@@ -99,31 +107,114 @@ let package = Package(
     .package(url: "https://github.com/grpc/grpc-swift-protobuf", from: "2.4.1"),
     .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1"),
     .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-  ],
-  targets: [
-    // Turns Schema into Swift in each build.
-    .plugin(name: "SchemaPlugin", capability: .buildTool(), path: "Sources/SchemaPlugin"),
+  ]
+)
+
+package.targets += folder(
+  "Sources/Base",
+  [
+    module("Actors", []),
+    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
+    module("Signals", ["CLinux"]),
+    module("Telemetry", [.coreMetrics]),
+    module("Traces", [.tracing]),
+    module("Trust", ["CSymmetric", .crypto, .x509, .asn1]),
+  ])
+
+package.targets += folder(
+  "Sources/Base/C",
+  [
+    // DNS, with the system's c-ares library.
+    .systemLibrary(name: "CAres", pkgConfig: "libcares", providers: [.apt(["libc-ares-dev"])]),
+    // System calls that Swift does not import.
+    .target(name: "CLinux"),
+    // HTTP/2, and the compression of messages.
+    .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
+    // Uses the BoringSSL within swift-crypto.
+    .target(name: "CSymmetric", dependencies: [.crypto]),
+    .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+  ])
+
+package.targets += folder(
+  "Sources/Clients",
+  [
+    module("BlocktreeActors", ["BlocktreeClient"], settings: directing),
+    module(
+      "BlocktreeClient",
+      [
+        "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Traces", "Transport", "Trust", .crypto, .grpcCore,
+        .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+      ], settings: directing),
+  ])
+
+package.targets += folder(
+  "Sources/Examples",
+  [
+    // The example of distributed actors.
+    program("greeter", ["BlocktreeActors", "BlocktreeClient"], settings: directing)
+  ])
+
+package.targets += folder(
+  "Sources/Network",
+  [
+    // Connections to processes that cannot be dialled: kept, reversed or relayed.
+    module(
+      "Links", ["BlocktreeSchema", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
+      settings: directing),
+    module("Resolver", ["CAres"]),
+    module("Routes", ["Trust"]),
+    module(
+      "Transport",
+      [
+        "CNghttp2", "CZlib", "Traces", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .nioSSL,
+        .nioTLS, .protobuf,
+      ]),
+  ])
+
+package.targets += folder(
+  "Sources/Programs",
+  [
+    program(
+      "btbench",
+      [
+        "Actors", "BlocktreeClient", "BlocktreeSchema", "DiscoverySimulation", "Inodes", "Node", "Routes", "Signals",
+        "Transport", "Trust", .argumentParser, .grpcCore, .nioCore, .nioPosix, .protobuf,
+      ],
+      settings: directing),
+    program(
+      "btnode",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Transport", "Trust", .argumentParser,
+        .configuration, .logging, .nioPosix, .protobuf,
+      ],
+      settings: directing),
+    program(
+      "btrpc",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore", "Signals",
+        "Telemetry", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+      ], settings: directing),
+  ])
+
+package.targets += folder(
+  "Sources/Schema",
+  [
     // SwiftPM runs a plugin again when files of its target's folder come or go. So that has a link to Schema.
     .target(
       name: "BlocktreeSchema", dependencies: [.grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
       swiftSettings: strict, plugins: ["SchemaPlugin"]),
-    tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .protobuf]),
-    // Uses the BoringSSL within swift-crypto.
-    .target(name: "CSymmetric", dependencies: [.crypto]),
-    module("Trust", ["CSymmetric", .crypto, .x509, .asn1]),
-    module("Routes", ["Trust"]),
-    tests("RoutesTests", ["Routes", "TestDomains", "TestSupport", "Trust"]),
-    // Simulates a domain of many processes in virtual time, for tests of discovery and for the benchmark.
-    module("DiscoverySimulation", ["Routes", "Trust"], path: "Tests/DiscoverySimulation"),
-    tests("DiscoverySimulationTests", ["DiscoverySimulation", "Routes", "TestSupport"]),
-    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
-    module("Replication", ["Raft", "SectorStore"]),
-    tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "TestSupport"]),
+    // Turns Schema into Swift in each build.
+    .plugin(name: "SchemaPlugin", capability: .buildTool()),
+  ])
+
+package.targets += folder(
+  "Sources/Services",
+  [
     module(
-      "Sectors",
+      "Discovery",
       [
-        "BlocktreeSchema", "Inodes", "Raft", "Replication", "SectorStore", "Traces", "Transport", "Trust", .grpcCore,
-        .grpcProtobuf, .protobuf,
+        "BlocktreeSchema", "Filesystem", "Inodes", "Routes", "Sectors", "Transport", "Trust", .grpcCore, .grpcProtobuf,
+        .protobuf,
       ], settings: directing),
     module(
       "Filesystem",
@@ -131,98 +222,6 @@ let package = Package(
         "Actors", "BlocktreeSchema", "Inodes", "SectorStore", "Sectors", "Traces", "Transport", "Trust", .crypto,
         .deque, .grpcCore, .grpcProtobuf, .hashTree, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
-    tests(
-      "FilesystemTests",
-      [
-        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "SectorStore", "Sectors", "TestClusters", "TestDomains",
-        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
-      ]),
-    module(
-      "Discovery",
-      [
-        "BlocktreeSchema", "Filesystem", "Inodes", "Routes", "Sectors", "Transport", "Trust", .grpcCore, .grpcProtobuf,
-        .protobuf,
-      ], settings: directing),
-    tests(
-      "DiscoveryTests",
-      [
-        "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Routes", "Sectors", "TestClusters", "TestDomains",
-        "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
-      ]),
-    tests("InodesTests", ["BlocktreeSchema", "Inodes", "TestDomains", "TestSupport", "Trust", .crypto, .protobuf]),
-    tests(
-      "SectorsTests",
-      [
-        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport",
-        "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
-      ]),
-    module("SectorStore", [.crypto, .grdb, .sqlite]),
-    // DNS, with the system's c-ares library.
-    .systemLibrary(name: "CAres", pkgConfig: "libcares", providers: [.apt(["libc-ares-dev"])]),
-    module("Resolver", ["CAres"]),
-    // HTTP/2, and the compression of messages.
-    .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
-    .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-    // A real DNS server for tests.
-    module("DNSFixture", ["TestSupport"], path: "Tests/DNSFixture"),
-    tests("ResolverTests", ["DNSFixture", "Resolver", "TestSupport"]),
-    module("Raft", []),
-    // The kernel's protocol for filesystems in user space.
-    module("FUSE", [.nioCore, .nioPosix]),
-    tests("FUSETests", ["BlocktreeClient", "FUSE", "TestSupport", .nioCore, .nioPosix]),
-    // System calls that Swift does not import.
-    .target(name: "CLinux"),
-    module("Signals", ["CLinux"]),
-    tests("SignalsTests", ["Signals"]),
-    module("Actors", []),
-    tests("ActorsTests", ["Actors", "TestSupport"]),
-    module(
-      "Relay",
-      ["Actors", "BlocktreeSchema", "Traces", "Transport", "Trust", .deque, .grpcCore, .grpcProtobuf, .protobuf],
-      settings: directing),
-    tests(
-      "RelayTests",
-      [
-        "Actors", "BlocktreeSchema", "Relay", "TestDomains", "Transport", "Trust", .grpcCore, .grpcProtobuf,
-        .nioCore, .nioEmbedded, .protobuf,
-      ]),
-    // Connections to processes that cannot be dialled: kept, reversed or relayed.
-    module(
-      "Links", ["BlocktreeSchema", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
-      settings: directing),
-    tests(
-      "LinksTests",
-      [
-        "BlocktreeSchema", "Links", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf,
-        .logging, .nioCore, .nioEmbedded, .nioPosix, .protobuf,
-      ]),
-    module("Telemetry", [.coreMetrics]),
-    tests("TelemetryTests", ["Telemetry", .coreMetrics]),
-    module("Traces", [.tracing]),
-    tests("TracesTests", ["Traces", .tracing]),
-    module(
-      "Transport",
-      [
-        "CNghttp2", "CZlib", "Traces", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .nioSSL,
-        .nioTLS, .protobuf,
-      ]),
-    module(
-      "BlocktreeClient",
-      [
-        "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Traces", "Transport", "Trust", .crypto, .grpcCore,
-        .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
-      ], path: "Sources/Client", settings: directing),
-    // Mounts directories of a domain as folders.
-    module("Mount", ["BlocktreeClient", "FUSE", "Trust", .crypto], settings: directing),
-    tests("MountTests", ["BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "TestSupport", "Trust"]),
-    // A page in the browser, and WebDAV.
-    module(
-      "Web", ["BlocktreeClient", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix],
-      settings: directing),
-    tests("WebTests", ["BlocktreeClient", "TestSupport", "Web", "btrpc", .nioCore, .nioEmbedded, .nioHTTP1]),
-    module("BlocktreeActors", ["BlocktreeClient"], settings: directing),
-    // The example of distributed actors.
-    .executableTarget(name: "greeter", dependencies: ["BlocktreeActors", "BlocktreeClient"], swiftSettings: directing),
     module(
       "Node",
       [
@@ -231,33 +230,43 @@ let package = Package(
         "Trust", .configuration, .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging, .nioCore, .nioHTTP1,
         .nioPosix, .nioSSL, .protobuf, .system,
       ], settings: directing),
-    .executableTarget(
-      name: "btnode",
-      dependencies: [
-        "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Transport", "Trust", .argumentParser,
-        .configuration, .logging, .nioPosix, .protobuf,
-      ],
-      swiftSettings: directing),
-    tests(
-      "NodeTests",
+    module(
+      "Relay",
+      ["Actors", "BlocktreeSchema", "Traces", "Transport", "Trust", .deque, .grpcCore, .grpcProtobuf, .protobuf],
+      settings: directing),
+    module(
+      "Sectors",
       [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
-        "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
-        "btnode", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
-      ]),
-    .executableTarget(
-      name: "btrpc",
-      dependencies: [
-        "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore", "Signals",
-        "Telemetry", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
-      ], swiftSettings: directing),
-    .executableTarget(
-      name: "btbench",
-      dependencies: [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "DiscoverySimulation", "Inodes", "Node", "Routes", "Signals",
-        "Transport", "Trust", .argumentParser, .grpcCore, .nioCore, .nioPosix, .protobuf,
-      ],
-      swiftSettings: directing),
+        "BlocktreeSchema", "Inodes", "Raft", "Replication", "SectorStore", "Traces", "Transport", "Trust", .grpcCore,
+        .grpcProtobuf, .protobuf,
+      ], settings: directing),
+  ])
+
+package.targets += folder(
+  "Sources/Storage",
+  [
+    module("Raft", []),
+    module("Replication", ["Raft", "SectorStore"]),
+    module("SectorStore", [.crypto, .grdb, .sqlite]),
+  ])
+
+package.targets += folder(
+  "Sources/Tools",
+  [
+    // The kernel's protocol for filesystems in user space.
+    module("FUSE", [.nioCore, .nioPosix]),
+    // Mounts directories of a domain as folders.
+    module("Mount", ["BlocktreeClient", "FUSE", "Trust", .crypto], settings: directing),
+    // A page in the browser, and WebDAV.
+    module(
+      "Web", ["BlocktreeClient", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix],
+      settings: directing),
+  ])
+
+package.targets += folder(
+  "Tests/Modules",
+  [
+    tests("ActorsTests", ["Actors", "TestSupport"]),
     tests(
       "ClientTests",
       [
@@ -265,39 +274,150 @@ let package = Package(
         "Traces", "Transport", "Trust", "btrpc", .argumentParser, .crypto, .grpcCore, .grpcProtobuf, .logging,
         .nioCore, .nioPosix, .protobuf, .tracing,
       ]),
-    // Clients in other languages, the programs themselves, and bad input, against a real node.
-    .testTarget(
-      name: "InteropTests",
-      dependencies: [
-        "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "TestSupport",
-        "Trust", "btbench", "btnode", "btrpc", "greeter", .protobuf,
-      ],
-      path: "Tests/Interop", exclude: ["README.md", "c", "cpp", "go", "python"],
-      swiftSettings: testSettings),
+    tests(
+      "DiscoveryTests",
+      [
+        "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Routes", "Sectors", "TestClusters", "TestDomains",
+        "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+      ]),
+    tests(
+      "FilesystemTests",
+      [
+        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "SectorStore", "Sectors", "TestClusters", "TestDomains",
+        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+      ]),
+    tests("FUSETests", ["BlocktreeClient", "FUSE", "TestSupport", .nioCore, .nioPosix]),
+    tests("InodesTests", ["BlocktreeSchema", "Inodes", "TestDomains", "TestSupport", "Trust", .crypto, .protobuf]),
+    tests(
+      "LinksTests",
+      [
+        "BlocktreeSchema", "Links", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf,
+        .logging, .nioCore, .nioEmbedded, .nioPosix, .protobuf,
+      ]),
+    tests("MountTests", ["BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "TestSupport", "Trust"]),
+    tests(
+      "NodeTests",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
+        "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
+        "btnode", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+      ]),
+    tests("RaftTests", ["Raft"]),
+    tests(
+      "RelayTests",
+      [
+        "Actors", "BlocktreeSchema", "Relay", "TestDomains", "Transport", "Trust", .grpcCore, .grpcProtobuf,
+        .nioCore, .nioEmbedded, .protobuf,
+      ]),
+    tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "TestSupport"]),
+    tests("ResolverTests", ["DNSFixture", "Resolver", "TestSupport"]),
+    tests("RoutesTests", ["Routes", "TestDomains", "TestSupport", "Trust"]),
+    tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .protobuf]),
+    tests(
+      "SectorsTests",
+      [
+        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport",
+        "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+      ]),
+    tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
+    tests("SignalsTests", ["Signals"]),
+    tests("TelemetryTests", ["Telemetry", .coreMetrics]),
+    tests("TracesTests", ["Traces", .tracing]),
+    tests(
+      "TransportTests",
+      [
+        "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
+        .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
+      ]),
+    tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
+    tests("WebTests", ["BlocktreeClient", "TestSupport", "Web", "btrpc", .nioCore, .nioEmbedded, .nioHTTP1]),
+  ])
+
+package.targets += folder(
+  "Tests/Simulation",
+  [
+    // Simulates a domain of real processes in virtual time, on the simulated system.
+    .systemLibrary(name: "CSimulatedSystem"),
+    // Simulates a domain of many processes in virtual time, for tests of discovery and for the benchmark.
+    module("DiscoverySimulation", ["Routes", "Trust"]),
+    tests("DiscoverySimulationTests", ["DiscoverySimulation", "Routes", "TestSupport"]),
+    module(
+      "DomainSimulation",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
+        "Raft", "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
+      ]),
+    tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
+    // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
+    module("FilePromises", ["BlocktreeClient"], settings: directing),
+    // Simulates Raft in virtual time, for its tests and for the program `simulate`. Also checks the histories that
+    // simulated clients record.
+    module("Linearizability", []),
+    tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
+    module("RaftSimulation", ["Linearizability", "Raft"]),
+    tests("RaftSimulationTests", ["Raft", "RaftSimulation", "TestSupport"]),
+    program(
+      "simulate", ["Raft", "RaftSimulation"], settings: strict),
+    program(
+      "simulate-domain", ["DomainSimulation", "Raft"],
+      settings: strict),
+    // A disk and an index in memory that can fail in every way.
+    module("StoreSimulation", ["SectorStore", "TestSupport"]),
+  ])
+
+package.targets += folder(
+  "Tests/Support",
+  [
     // Clusters of real `btnode` processes. Tests that use them need the programs.
     module(
       "DaemonClusters",
       [
         "BlocktreeClient", "BlocktreeSchema", "TestSupport", "Transport", "Trust", .grpcCore, .nioCore, .nioPosix,
-      ], path: "Tests/DaemonClusters", settings: directing),
+      ], settings: directing),
+    // A real DNS server for tests.
+    module("DNSFixture", ["TestSupport"]),
     // Clusters of whole nodes that run in the test's own process.
     module(
       "EmbeddedClusters",
       ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .configuration, .logging],
-      path: "Tests/EmbeddedClusters", settings: directing),
+      settings: directing),
+    // A program that the store's tests kill repeatedly.
+    program(
+      "StoreCrashWorker", ["SectorStore"], settings: strict),
+    // Clusters that run within the test's process, with real stores.
+    module(
+      "TestClusters",
+      [
+        "Filesystem", "Inodes", "SectorStore", "Sectors", "TestDomains", "TestSupport", "Transport", "Trust", .crypto,
+        .grpcCore, .logging, .nioCore, .nioPosix,
+      ], settings: directing),
+    // Domains for tests, with principals and their credentials.
+    module("TestDomains", ["Trust"]),
+    // Shared helpers for random tests.
+    module("TestSupport", ["Signals"]),
+  ])
+
+package.targets += folder(
+  "Tests/System",
+  [
+    // The program through which the scenarios in Tests/System/Clients use the Swift client.
+    program(
+      "ClientDriver", ["BlocktreeClient"], settings: directing),
     // Clusters of real processes with failures, as clients see them.
-    .testTarget(
-      name: "ClusterTests",
-      dependencies: [
+    tests(
+      "ClusterTests",
+      [
         "BlocktreeClient", "BlocktreeSchema", "ClientDriver", "DaemonClusters", "EmbeddedClusters", "Filesystem",
         "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc",
         .grpcCore, .nioCore, .nioPosix, .protobuf,
-      ], path: "Tests/Cluster", swiftSettings: testSettings),
-    // The program through which the scenarios in Tests/Clients use the Swift client.
-    .executableTarget(
-      name: "ClientDriver", dependencies: ["BlocktreeClient"], path: "Tests/ClientDriver", swiftSettings: directing),
-    // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
-    module("FilePromises", ["BlocktreeClient"], path: "Tests/FilePromises", settings: directing),
+      ]),
+    // Clients in other languages, the programs themselves, and bad input, against a real node.
+    tests(
+      "InteropTests",
+      [
+        "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "TestSupport",
+        "Trust", "btbench", "btnode", "btrpc", "greeter", .protobuf,
+      ], exclude: ["README.md", "c", "cpp", "go", "python"]),
     // A table of the permissions for each call, tested in one domain of whole nodes.
     tests(
       "SecurityTests",
@@ -305,51 +425,4 @@ let package = Package(
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "FilePromises", "Inodes", "Links",
         "Node", "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
-    tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
-    // A disk and an index in memory that can fail in every way.
-    module("StoreSimulation", ["SectorStore", "TestSupport"], path: "Tests/StoreSimulation"),
-    tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
-    // A program that the store's tests kill repeatedly.
-    .executableTarget(
-      name: "StoreCrashWorker", dependencies: ["SectorStore"], path: "Tests/StoreCrashWorker", swiftSettings: strict),
-    tests("RaftTests", ["Raft"]),
-    // Domains for tests, with principals and their credentials.
-    module("TestDomains", ["Trust"], path: "Tests/TestDomains"),
-    // Clusters that run within the test's process, with real stores.
-    module(
-      "TestClusters",
-      [
-        "Filesystem", "Inodes", "SectorStore", "Sectors", "TestDomains", "TestSupport", "Transport", "Trust", .crypto,
-        .grpcCore, .logging, .nioCore, .nioPosix,
-      ], path: "Tests/TestClusters", settings: directing),
-    // Shared helpers for random tests.
-    module("TestSupport", ["Signals"], path: "Tests/TestSupport"),
-    // Simulates Raft in virtual time, for its tests and for the program `simulate`. Also checks the histories that
-    // simulated clients record.
-    module("Linearizability", [], path: "Tests/Linearizability"),
-    module("RaftSimulation", ["Linearizability", "Raft"], path: "Tests/RaftSimulation"),
-    .executableTarget(
-      name: "simulate", dependencies: ["Raft", "RaftSimulation"], path: "Tests/simulate", swiftSettings: strict),
-    // Simulates a domain of real processes in virtual time, on the simulated system.
-    .systemLibrary(name: "CSimulatedSystem", path: "Tests/CSimulatedSystem"),
-    module(
-      "DomainSimulation",
-      [
-        "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
-        "Raft", "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
-      ],
-      path: "Tests/DomainSimulation"),
-    tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
-    .executableTarget(
-      name: "simulate-domain", dependencies: ["DomainSimulation", "Raft"], path: "Tests/simulate-domain",
-      swiftSettings: strict),
-    tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
-    tests("RaftSimulationTests", ["Raft", "RaftSimulation", "TestSupport"]),
-    tests(
-      "TransportTests",
-      [
-        "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
-        .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
-      ]),
-  ]
-)
+  ])

@@ -1,0 +1,562 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import ArgumentParser
+import BlocktreeClient
+import BlocktreeSchema
+import Foundation
+import NIOCore
+import SwiftProtobuf
+import Testing
+import Transport
+import Trust
+import btrpc
+
+/// Tests the conclusions that `btrpc doctor` draws from facts.
+@Suite("The diagnosis of a domain")
+struct DiagnosisTests {
+  private typealias Status = Blocktree_V1_ClusterServiceGetStatusResponse
+
+  private static let now = Timestamp(seconds: 1_800_000_000, fraction: 0)
+  private static let day: Int64 = 86_400
+
+  /// The status that a member reports. Member 1 leads and hears all others.
+  private static func status(_ number: UInt64, of count: UInt64 = 3, in directory: String = "") -> Status {
+    .with { status in
+      status.generation = 1
+      status.member = number
+      status.process = "\(directory)/node\(number)"
+      status.role = number == 1 ? .leader : .follower
+      status.term = 7
+      status.leader.member = 1
+      status.leader.process = "\(directory)/node1"
+      status.isWritable = true
+      status.release = "1.0.0"
+      status.disk = .with {
+        $0.allocatedBytes = 10 << 30
+        $0.freeBytes = 100 << 30
+      }
+      status.members = (1...count).map { other in
+        .with {
+          $0.member = other
+          $0.process = "\(directory)/node\(other)"
+          $0.addresses = ["10.0.0.\(other):7777"]
+          $0.vote = .voter
+          if number == 1 { $0.progress.isWritable = true }
+        }
+      }
+    }
+  }
+
+  private static func process(
+    _ status: Status, way: ProcessExamination.ConnectionRoute = .dialled, clock: Duration = .zero,
+    certificateDays: Int64 = 3_650
+  ) -> DomainFacts.Process {
+    let end = Timestamp(seconds: self.now.seconds + certificateDays * self.day, fraction: 0)
+    let notice = Timestamp(seconds: end.seconds - 31 * self.day, fraction: 0)
+    return DomainFacts.Process(
+      path: status.process, addresses: ["10.0.0.\(status.member):7777"], services: ["sector", "filesystem"],
+      answer: .success(
+        ProcessExamination(
+          process: status.process, way: way, certificateEnd: end, certificateNotice: notice,
+          clock: .init(lead: clock, uncertainty: .milliseconds(5)), status: .success(status))))
+  }
+
+  private static func silent(_ number: Int, _ fault: ConnectionFault, in directory: String = "") -> DomainFacts.Process
+  {
+    DomainFacts.Process(
+      path: "\(directory)/node\(number)", addresses: ["10.0.0.\(number):7777"], services: ["sector", "filesystem"],
+      answer: .failure(fault))
+  }
+
+  private static func diagnosis(
+    _ processes: [DomainFacts.Process], _ change: (inout DomainFacts) -> Void = { _ in }
+  ) -> Diagnosis {
+    var facts = DomainFacts(now: self.now, release: "1.0.0", processes: processes)
+    change(&facts)
+    return Diagnosis(facts)
+  }
+
+  /// Three healthy members, which `change` can modify.
+  private static func members(_ change: (Int, inout Status) -> Void = { _, _ in }) -> [DomainFacts.Process] {
+    (1...3).map { number in
+      var status = self.status(UInt64(number))
+      change(number, &status)
+      return self.process(status)
+    }
+  }
+
+  private func expect(
+    _ diagnosis: Diagnosis, _ expected: [(Finding.Severity, String)], _ place: SourceLocation = #_sourceLocation
+  ) {
+    #expect(diagnosis.findings.map(\.severity) == expected.map(\.0), sourceLocation: place)
+    #expect(diagnosis.findings.map(\.problem) == expected.map(\.1), sourceLocation: place)
+    #expect(diagnosis.isWell == expected.allSatisfy { $0.0 == .info }, sourceLocation: place)
+    // Two lines for each remark, three for each problem, and one if all is well.
+    let count = expected.reduce(0) { $0 + ($1.0 == .info ? 2 : 3) }
+    #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
+  }
+
+  @Test("Directories and owners that use more than their limit on space get a remark")
+  func spaceLimits() {
+    let diagnosis = Self.diagnosis(Self.members()) { facts in
+      facts.spaceLimits = [
+        SpaceLimit(.directory("/home"), byteCountMax: 1 << 20, usedByteCount: 2 << 20),
+        SpaceLimit(.directory("/full"), byteCountMax: 1 << 20, usedByteCount: 1 << 20),
+        SpaceLimit(.directory("/new"), byteCountMax: 1 << 20, usedByteCount: 2 << 20, isCounting: true),
+        SpaceLimit(.owner("/ann"), byteCountMax: 1 << 20, usedByteCount: 3 << 20),
+      ]
+    }
+    self.expect(
+      diagnosis,
+      [
+        (.info, "the files of /ann use 3.0MB, more than the limit of 1.0MB"),
+        (.info, "/home uses 2.0MB, more than the limit of 1.0MB"),
+      ])
+  }
+
+  @Test("Early deletions from the trash get a remark")
+  func earlyDeletions() {
+    let time = Timestamp(nanoseconds: 0)
+    let diagnosis = Self.diagnosis(Self.members()) { facts in
+      facts.earlyDeletions = [EarlyDeletions(directory: "/", itemCount: 3, lastTime: time)]
+    }
+    let problem = "the cluster of / deleted 3 items from the trash early to make room, most recently at "
+    self.expect(diagnosis, [(.info, problem + Format.time(time))])
+  }
+
+  @Test("A healthy domain gets one line with its size")
+  func well() {
+    let site = (1...3).map { Self.process(Self.status($0, in: "/site")) }
+    #expect(Self.diagnosis(Self.members() + site).lines == ["All is well: 6 processes in 2 clusters"])
+    let task = BackgroundTask(
+      id: "1", kind: .rekey, path: "/a", file: FileID(generation: 1, inode: 2), started: Self.now, state: .running)
+    #expect(
+      Self.diagnosis(Self.members()) { $0.tasks = [task] }.lines == [
+        "All is well: 3 processes in 1 cluster, 1 task under way"
+      ])
+  }
+
+  @Test("For an unreachable process, the diagnosis says how to start it and what its absence means")
+  func oneGone() {
+    var leader = Self.status(1)
+    leader.members[2].progress.silenceMs = 8_000
+    let diagnosis = Self.diagnosis([
+      Self.process(leader), Self.process(Self.status(2)), Self.silent(3, .refused),
+    ])
+    #expect(
+      diagnosis.lines == [
+        "1. /node3 does not answer: nothing listens at 10.0.0.3:7777; / stops if it loses another process",
+        "   start it on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
+      ])
+    #expect(!diagnosis.isWell && diagnosis.findings.first?.severity == .warning)
+    // The other members hear it: it is unreachable only from here.
+    leader.members[2].progress.silenceMs = 20
+    self.expect(
+      Self.diagnosis([Self.process(leader), Self.process(Self.status(2)), Self.silent(3, .timedOut)]),
+      [(.warning, "/node3 does not answer: no response from 10.0.0.3:7777")])
+  }
+
+  @Test("A cluster without a majority comes first, followed by the processes to start")
+  func stopped() {
+    var left = Self.status(2)
+    (left.role, left.leader) = (.candidate, .init())
+    let diagnosis = Self.diagnosis([Self.silent(1, .refused), Self.process(left), Self.silent(3, .refused)])
+    #expect(
+      diagnosis.lines == [
+        "1. / can be neither read nor changed: 1 of its 3 processes answer, and it needs 2",
+        "   start the others; only if they are lost for good, see which process can continue alone: "
+          + "btrpc --address 10.0.0.2:7777 cluster recover", "   see docs/recovery.md#most-processes-are-lost",
+        "2. /node1 and /node3 do not answer: nothing listens at 10.0.0.1:7777 and 10.0.0.3:7777",
+        "   start each on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
+      ])
+    // All members are running but cannot elect a leader.
+    let candidates = Self.members { _, status in (status.role, status.leader) = (.candidate, .init()) }
+    self.expect(
+      Self.diagnosis(candidates), [(.critical, "the cluster of / has no leader, though 3 of its 3 processes answer")])
+    // Only the other members can reach the leader.
+    self.expect(
+      Self.diagnosis([Self.silent(1, .timedOut), Self.process(Self.status(2)), Self.process(Self.status(3))]),
+      [(.warning, "/node1 does not answer: no response from 10.0.0.1:7777")])
+  }
+
+  @Test("If no process is reachable, the diagnosis names the cause")
+  func unreachable() {
+    let faults: [(ConnectionFault, String, String?)] = [
+      (.refused, "nothing listens at 10.0.0.1:7777", "btnode run --dir DIR"),
+      (.timedOut, "no response from 10.0.0.1:7777", nil),
+      (.noRoute, "this machine has no route to 10.0.0.1:7777", "ip route"),
+      (.unknownHost, "the host name in 10.0.0.1:7777 is unknown", "BLOCKTREE_ADVERTISE=HOST:PORT btnode run --dir DIR"),
+      (.expired, "the certificate has expired", "btnode renew --dir DIR --profile PROFILE"),
+      (.notYetValid, "the certificate is not valid yet", "timedatectl set-ntp true"),
+      (.callerRefused, "refuses your credential", "btrpc profile request 'my profile'"),
+      (.otherProcess("/node9"), "/node9 is at 10.0.0.1:7777", "btrpc process remove /node1"),
+      (.notInDomain, "is not a process of this domain", nil),
+      (.noAddress, "no address is known", "btnode run --dir DIR"),
+      (.other("it is odd"), "it is odd", nil),
+    ]
+    for (fault, problem, command) in faults {
+      let diagnosis = Self.diagnosis([Self.silent(1, fault)]) { $0.profileDirectory = "my profile" }
+      #expect(diagnosis.findings.count == 1 && diagnosis.findings.first?.severity == .critical, "\(fault)")
+      #expect(diagnosis.findings.first?.problem.contains(problem) == true, "\(diagnosis.lines)")
+      #expect(diagnosis.findings.first?.command == command, "\(diagnosis.lines)")
+    }
+    let named = Self.diagnosis([]) { $0.dnsProblem = "no process is known" }
+    self.expect(named, [(.critical, "no process is found by DNS: no process is known")])
+  }
+
+  @Test("The causes of failed connections are recognized")
+  func faults() throws {
+    let address = try NetworkAddress(parsing: "10.0.0.1:7777")
+    func fault(_ reason: String) -> ConnectionFault { ConnectionFault(.unreachable(address, reason)) }
+    #expect(fault(String(cString: strerror(ECONNREFUSED))) == .refused)
+    #expect(fault(ReadableErrorText.of(ChannelError.connectTimeout(.seconds(2)))) == .timedOut)
+    // The error for a machine in the same network that is off.
+    #expect(fault(String(cString: strerror(EHOSTUNREACH))) == .timedOut)
+    #expect(fault(String(cString: strerror(ENETUNREACH)) + ", " + String(cString: strerror(ECONNREFUSED))) == .noRoute)
+    #expect(fault("the host nas.example is not known") == .unknownHost)
+    #expect(fault("something else; and what came of asking others") == .other("something else"))
+    #expect(ConnectionFault(.handshakeTimedOut) == .timedOut)
+    #expect(ConnectionFault(.untrustedPeer(.expired)) == .expired)
+    #expect(ConnectionFault(.untrustedPeer(.notYetValid)) == .notYetValid)
+    #expect(ConnectionFault(.untrustedPeer(.foreignDomain)) == .notInDomain)
+    #expect(
+      ConnectionFault(.unexpectedPeer(expected: nil, found: try TreePath(parsing: "/a"))) == .otherProcess("/a"))
+    #expect(ConnectionFault(.handshakeFailed("SSLV3_ALERT_CERTIFICATE_UNKNOWN")) == .callerRefused)
+  }
+
+  @Test("Removed credentials, hanging processes and processes that wait for membership are recognized")
+  func withoutStatus() {
+    func process(_ code: BlocktreeError.Code) -> DomainFacts.Process {
+      var process = Self.process(Self.status(1))
+      if case .success(var examination) = process.answer {
+        examination.status = .failure(BlocktreeError(code: code, message: "No."))
+        process.answer = .success(examination)
+      }
+      return process
+    }
+    self.expect(
+      Self.diagnosis([process(.permissionDenied)]),
+      [(.critical, "/node1 refuses your credential: it was replaced or removed")])
+    self.expect(Self.diagnosis([process(.permissionDenied)]) { $0.isAnonymous = true }, [])
+    self.expect(
+      Self.diagnosis([process(.deadlineExceeded)]),
+      [(.critical, "/node1 does not answer: it accepts connections, but does not answer calls")])
+    self.expect(
+      Self.diagnosis([process(.unimplemented)]), [(.info, "/node1 is waiting to become a member of its cluster")])
+  }
+
+  @Test("A wrong clock is found if more than half of the clocks agree")
+  func clocks() {
+    func diagnosis(_ leads: Duration...) -> Diagnosis {
+      Self.diagnosis(zip(1..., leads).map { Self.process(Self.status(UInt64($0)), clock: $1) })
+    }
+    self.expect(diagnosis(.milliseconds(900), .milliseconds(-900), .zero), [])
+    self.expect(
+      diagnosis(.zero, .seconds(90), .zero), [(.warning, "the clock of /node2 is 1m 30s ahead of the others")])
+    self.expect(
+      diagnosis(.seconds(90), .seconds(90), .seconds(90)),
+      [(.warning, "the clock of this machine is 1m 30s behind the others")])
+    self.expect(
+      diagnosis(.seconds(-60), .seconds(-60), .zero),
+      [(.warning, "the clocks of /node1 and this machine are 1m 00s apart")])
+  }
+
+  @Test("Certificates that expire soon are mentioned")
+  func certificates() {
+    var processes = Self.members()
+    processes[1] = Self.process(Self.status(2), certificateDays: 30)
+    let diagnosis = Self.diagnosis(processes) {
+      $0.expiryReminder = .init(
+        problem: "the credential of /ann ends on 2027-02-01", remedy: "renew it", command: "renew")
+    }
+    self.expect(
+      diagnosis,
+      [
+        (.warning, "the credential of /ann ends on 2027-02-01"),
+        (.warning, "the certificate of /node2 ends on 2027-02-14"),
+      ])
+  }
+
+  @Test("Disks that are full, nearly full or failed are listed")
+  func disks() {
+    let processes = Self.members { number, status in
+      switch number {
+      case 1: status.disk.freeBytes = 500 << 20
+      case 2: (status.disk.freeBytes, status.isWritable) = (1 << 20, false)
+      default: (status.storeFailure, status.isWritable) = ("a write or sync failed", false)
+      }
+    }
+    self.expect(
+      Self.diagnosis(processes),
+      [
+        (.critical, "the store of /node3 has failed: a write or sync failed"),
+        (.critical, "the disk of /node2 is full: nothing can be changed"),
+        (.warning, "the disk of /node1 is nearly full: 500MB are free"),
+      ])
+  }
+
+  @Test("A hanging disk is distinguished from a full one, and removals that do not help yet are explained")
+  func fullDisks() {
+    let hanging = Self.diagnosis(Self.members { $1.isWritable = $0 != 2 })
+    self.expect(
+      hanging,
+      [(.critical, "the disk of /node2 accepts no writes, though 100GB are free: it hangs, or a quota is used up")])
+    func full(lag: UInt64, isWritable: Bool = false, used: UInt64 = 10 << 30) -> Diagnosis {
+      Self.diagnosis(
+        Self.members { number, status in
+          if number == 1 { status.members[1].progress.lag = lag }
+          if number == 2 {
+            (status.isWritable, status.disk.freeBytes, status.disk.usedBytes) = (isWritable, 0, used)
+          }
+        })
+    }
+    self.expect(full(lag: 0), [(.critical, "the disk of /node2 is full: nothing can be changed")])
+    #expect(full(lag: 0).findings.map(\.command) == [nil])
+    #expect(full(lag: 0).findings.map(\.manual) == ["docs/disks.md#a-full-disk"])
+    let writable = full(lag: 0, isWritable: true)
+    self.expect(writable, [(.critical, "the disk of /node2 is full: nothing can be added")])
+    #expect(writable.findings.map(\.command) == ["btrpc rm --permanent PATH"])
+    // New files that reuse the space of removed ones need no more disk space.
+    self.expect(
+      full(lag: 0, isWritable: true, used: 1 << 30), [(.warning, "the disk of /node2 is nearly full: 0B are free")])
+    let behind = full(lag: 90)
+    self.expect(behind, [(.critical, "the disk of /node2 is full, so it cannot store recent changes")])
+    #expect(behind.findings.map(\.command) == [nil])
+  }
+
+  @Test("For a member that has been away for days, the diagnosis says for how long")
+  func longGone() {
+    var leader = Self.status(1)
+    leader.members[2].progress.silenceMs = 3 * 86_400_000 + 5
+    self.expect(
+      Self.diagnosis([Self.process(leader), Self.process(Self.status(2)), Self.silent(3, .refused)]),
+      [
+        (
+          .warning,
+          "/node3 does not answer: nothing listens at 10.0.0.3:7777, and has not for 3 days; "
+            + "/ stops if it loses another process"
+        )
+      ])
+  }
+
+  @Test("Lost data is distinguished from damage that will be retried or was repaired")
+  func damages() {
+    func damage(_ cause: Blocktree_V1_ClusterDamageCause) -> Blocktree_V1_ClusterDamage {
+      .with {
+        $0.file = "1:24"
+        $0.part = "sector"
+        $0.index = 5
+        $0.cause = cause
+      }
+    }
+    let processes = Self.members { number, status in
+      switch number {
+      case 1: status.scrub.last.found = 2
+      case 2: status.scrub.damages = [damage(.unreachable)]
+      default:
+        status.scrub.damages = [damage(.waits), damage(.lost)]
+        status.scrub.omittedDamages = .max
+        status.storesSetAside = ["generation-1.damaged-1"]
+      }
+    }
+    self.expect(
+      Self.diagnosis(processes),
+      [
+        (
+          .critical,
+          "data of /node3 is damaged: sector 5 of 1:24: no process has it, and \((UInt64(1) << 32) + 1) more"
+        ),
+        (
+          .warning,
+          "data of /node2 is damaged: sector 5 of 1:24: not all of the other processes could be asked"
+        ),
+        (.info, "the last check of /node1 found 2 damaged places, and repaired them"),
+        (.info, "/node3 has set stores aside: generation-1.damaged-1"),
+      ])
+  }
+
+  @Test("Members that lag, or that their leader does not hear, are listed")
+  func lags() {
+    var leader = Self.status(1)
+    leader.members[1].progress.lag = 12_345
+    leader.members[2].progress.silenceMs = 12_000
+    self.expect(
+      Self.diagnosis([Self.process(leader), Self.process(Self.status(2)), Self.process(Self.status(3))]),
+      [
+        (.warning, "/node2 is 12,345 entries behind /node1"),
+        (.warning, "/node1 has not heard from /node3 for 12s, though it answers here"),
+      ])
+  }
+
+  @Test("A small cluster is healthy, with a remark that it survives few failures")
+  func small() {
+    let one = Self.diagnosis([Self.process(Self.status(1, of: 1, in: "/my site"))])
+    #expect(
+      one.lines == [
+        "All is well: 1 process in 1 cluster",
+        "- /my site is stored by only one process, and would be lost with its disk",
+        "  add two processes, or keep backups: btrpc backup schedule --path '/my site' FOLDER",
+      ])
+    self.expect(
+      Self.diagnosis([Self.process(Self.status(1, of: 2)), Self.process(Self.status(2, of: 2))]),
+      [(.info, "/ is stored by only two processes, and stops when either of them stops")])
+  }
+
+  @Test("Processes of other releases are listed, including earlier ones that do not report theirs")
+  func releases() {
+    let mixed = Self.members { number, status in status.release = ["2.0.0", "1.0.0", ""][number - 1] }
+    self.expect(
+      Self.diagnosis(mixed),
+      [
+        (
+          .warning,
+          "processes are of different releases: /node1 of 2.0.0; /node2 of 1.0.0; /node3 of an earlier one"
+        )
+      ])
+    self.expect(
+      Self.diagnosis(Self.members { $1.release = "" }),
+      [(.info, "btrpc has release 1.0.0, but the processes have an earlier one")])
+  }
+
+  @Test("Background tasks that are stuck or incomplete are listed")
+  func tasks() {
+    func task(_ state: BackgroundTask.State, _ problem: String?, kind: BackgroundTask.Kind = .rekey, age: Int64 = 0)
+      -> BackgroundTask
+    {
+      BackgroundTask(
+        id: "\(state)", kind: kind, path: "/a b", file: FileID(generation: 1, inode: 2),
+        started: Timestamp(seconds: Self.now.seconds - age, fraction: 0), state: state, problem: problem)
+    }
+    let diagnosis = Self.diagnosis(Self.members()) {
+      $0.tasks = [
+        task(.waiting, "nobody answers"), task(.finished, "one file was left", kind: .drain), task(.finished, nil),
+        task(.running, nil, age: 3_600), task(.running, nil, age: 60), task(.cancelled, "it was given up"),
+      ]
+    }
+    self.expect(
+      diagnosis,
+      [
+        (.warning, "the rekey of /a b waits: nobody answers"),
+        (.warning, "taking /a b back from its cluster is incomplete: one file was left"),
+        (.warning, "the rekey of /a b has done nothing for 1h 00m"),
+      ])
+    #expect(
+      diagnosis.findings.map(\.command) == [
+        "btrpc tasks '/a b'", "btrpc process drain '/a b'", "btrpc tasks '/a b'",
+      ])
+  }
+
+  @Test("Processes that are reachable only through a relay are mentioned, with names escaped for terminals")
+  func relayed() {
+    var processes = Self.members()
+    processes[2] = Self.process(Self.status(3), way: .relayed(by: "/no\u{1B}[2Jde1"))
+    let diagnosis = Self.diagnosis(processes)
+    #expect(
+      diagnosis.lines == [
+        "All is well: 3 processes in 1 cluster",
+        "- /node3 can only be reached through /no\\u{1b}[2Jde1, which is slower",
+        "  to connect directly, allow connections to 10.0.0.3:7777 in its firewall",
+      ])
+  }
+
+  @Test("The JSON output contains everything that the lines say")
+  func json() throws {
+    let diagnosis = Self.diagnosis([Self.silent(1, .refused)])
+    let report = DoctorReport(diagnosis, domain: "abc", omissions: ["this"])
+    let json = try #require(
+      try JSONSerialization.jsonObject(with: Data(JSONOutput.text(report).utf8)) as? [String: Any])
+    #expect(json["domain"] as? String == "abc" && json["isWell"] as? Bool == false)
+    #expect(json["processCount"] as? Int == 0 && json["omissions"] as? [String] == ["this"])
+    let finding = try #require((json["findings"] as? [[String: Any]])?.first)
+    #expect(finding["severity"] as? String == "critical" && finding["about"] as? [String] == ["/node1"])
+    #expect(finding["command"] as? String == "btnode run --dir DIR")
+    #expect(finding["remedy"] as? String == "start it on its machine")
+    #expect(finding["manual"] as? String == "docs/clusters.md#lose-one")
+  }
+
+  // MARK: Backups
+
+  /// The diagnosis for a plan whose last backup and last test restore are this many hours old.
+  private static func diagnosis(
+    backup: Int64?, trial: Int64?, planned: Int64 = 10_000, _ change: (inout BackupPlan) -> Void = { _ in }
+  ) -> Diagnosis {
+    func time(_ hours: Int64) -> Int64 { Self.now.seconds - hours * 3_600 }
+    var plan = BackupPlan(target: "/mnt/my disk", since: time(planned))
+    (plan.memory.lastBackup, plan.memory.lastTrial) = (backup.map(time), trial.map(time))
+    change(&plan)
+    let planned = plan
+    return Self.diagnosis(Self.members()) { $0.backups = [planned] }
+  }
+
+  @Test("Recent backups are not mentioned, but a missing schedule is")
+  func backups() {
+    self.expect(Self.diagnosis(backup: 40, trial: 30 * 24), [])
+    self.expect(
+      Self.diagnosis(Self.members()) { $0.backups = [] }, [(.info, "no backups are scheduled with this profile")])
+    // A caller that sees no tasks is not an owner, and may not make backups.
+    self.expect(Self.diagnosis(Self.members()) { ($0.backups, $0.tasks) = ([], nil) }, [])
+    // A single process with backups survives the loss of its disk.
+    var plan = BackupPlan(target: "/mnt/disk", since: Self.now.seconds)
+    (plan.memory.lastBackup, plan.memory.lastTrial) = (Self.now.seconds, Self.now.seconds)
+    plan.memory.generation = 2
+    let backup = plan
+    var site = Self.status(1, of: 1, in: "/site")
+    site.generation = 2
+    // Without a path, the plan is for the cluster of the profile's first process.
+    for path in [nil, "/site", "/site/photos"] {
+      self.expect(
+        Self.diagnosis([Self.process(Self.status(1, of: 1)), Self.process(site)]) {
+          $0.backups = [backup]
+          $0.backups?[0].path = path
+        }, [(.info, "/ is stored by only one process, and would be lost with its disk")])
+    }
+  }
+
+  @Test("Backups that are late, damaged or never test-restored are listed")
+  func backupFaults() throws {
+    let late = Self.diagnosis(backup: 50, trial: 24)
+    #expect(late.findings.map(\.severity) == [.warning] && late.findings[0].command == "btrpc backup run")
+    #expect(late.findings[0].problem.hasPrefix("the last backup at /mnt/my disk is of 20"))
+    let away = Self.diagnosis(backup: 50, trial: 24) { $0.memory.problem = "the disk is away" }
+    #expect(away.findings[0].problem.hasSuffix(": the disk is away"))
+    // The target may return before the backup is late.
+    self.expect(
+      Self.diagnosis(backup: 20, trial: 24) { $0.memory.problem = "the disk is away" },
+      [(.info, "the last attempt to make a backup at /mnt/my disk failed: the disk is away")])
+    self.expect(Self.diagnosis(backup: nil, trial: nil, planned: 1), [])
+    self.expect(
+      Self.diagnosis(backup: nil, trial: nil), [(.warning, "no backup was made at /mnt/my disk yet")])
+    self.expect(
+      Self.diagnosis(backup: 1, trial: nil),
+      [(.warning, "no backup at /mnt/my disk was restored as a trial yet")])
+    let damaged = Self.diagnosis(backup: 1, trial: 1) { $0.memory.trialProblem = "it is damaged" }
+    self.expect(damaged, [(.critical, "the last trial of the backups at /mnt/my disk failed: it is damaged")])
+    #expect(
+      damaged.findings[0].command == "btrpc backup create '/mnt/my disk'; btrpc backup verify '/mnt/my disk'")
+  }
+
+  @Test("Links lead to existing pages and headings of the manual")
+  func manual() throws {
+    let root = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../..")
+    var sick = Self.members { number, status in
+      status.storeFailure = number == 1 ? "a sync failed" : ""
+      status.disk.freeBytes = 1
+      status.release = "\(number)"
+      status.scrub.last.found = 1
+    }
+    sick[2] = Self.process(Self.status(3), way: .relayed(by: nil), clock: .seconds(60), certificateDays: 3)
+    let all = [
+      Self.diagnosis(sick), Self.diagnosis([Self.silent(1, .refused)]), Self.diagnosis(backup: nil, trial: nil),
+      Self.diagnosis([Self.process(Self.status(1, of: 1))]),
+    ].flatMap(\.findings)
+    #expect(Set(all.map(\.manual)).count > 6)
+    for page in Set(all.compactMap(\.manual)) {
+      let parts = page.split(separator: "#").map(String.init)
+      let text = try String(contentsOf: root.appending(path: parts[0]), encoding: .utf8)
+      let headings = text.split(separator: "\n").filter { $0.hasPrefix("#") }.map { heading in
+        heading.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-").filter { $0 != "," }
+      }
+      #expect(parts.count == 1 || headings.contains(parts[1]), "\(page)")
+    }
+  }
+}

@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Foundation
+
+/// The locations of this package and of the programs built from it.
+package enum Built {
+  /// The folder of this package.
+  package static let package = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent()
+    .deletingLastPathComponent()
+
+  /// The folders to search for programs of this package. The build puts them next to the executable with the tests.
+  static var folders: [URL] {
+    get throws {
+      let own = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+      return [URL(filePath: own).deletingLastPathComponent()]
+        + ["release", "debug"].map { self.package.appending(path: ".build/\($0)") }
+    }
+  }
+}

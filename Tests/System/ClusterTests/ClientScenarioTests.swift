@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import TestSupport
+import Testing
+
+/// Runs the table of `Tests/System/Clients`. One run serves all clients, so that they share its clusters.
+@Suite("The duties of a client", .timeLimit(.minutes(20)), .timed)
+struct ClientScenarioTests {
+  @Test("the clients for Swift, Python and Go pass all scenarios")
+  func table() async throws {
+    func path(_ name: String) -> String { Built.package.appending(path: name).path() }
+    let python = ProcessInfo.processInfo.environment["BLOCKTREE_PYTHON"] ?? path(".build/python/bin/python")
+    let go = path(".build/go/go-driver")
+    try await Program.succeed(path("scripts/go"), ["build", "-o", go, path("Tests/System/Clients/drivers/go/main.go")])
+    let drivers = [
+      [try Program.path(of: "ClientDriver")], [python, path("Tests/System/Clients/drivers/python.py")], [go],
+    ]
+    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let commands = drivers.map { words in words.map { "\"\($0)\"" }.joined(separator: " ") }
+    let end = try await Program(
+      python, [path("Tests/System/Clients/run.py"), "--programs", programs] + commands,
+      environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
+    ).end(within: .seconds(18 * 60))
+    let report = end.lines.filter { !$0.hasPrefix("ok ") }.joined(separator: "\n")
+    print(report)
+    #expect(end.status == 0, "\(report)\n\(end.errors.suffix(4_000))")
+  }
+}
