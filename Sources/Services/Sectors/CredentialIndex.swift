@@ -147,7 +147,7 @@ package final class CredentialIndex: Sendable {
 
   /// Whether the principal's credential file is in the tree with this key.
   package func confirms(_ credential: VerifiedCredential) -> Bool {
-    guard let entry = self.entry(credential.path) else { return InjectedServiceFault.admitRemovedCallers.isEnabled }
+    guard let entry = self.entry(credential.path) else { return false }
     return entry.credential.claims.keyID == credential.keyID
   }
 

@@ -168,7 +168,7 @@ package final class ReadConfirmation: Sendable {
     switch state {
     case .confirmed(let confirmed): return confirmed == id
     case .unread:
-      guard defers, let term = term() else { return InjectedServiceFault.readAsStaleFollower.isEnabled }
+      guard defers, let term = term() else { return false }
       return current.groupState.withLock { content in
         // Check the state again: another task of the group may have read meanwhile.
         if content.state == .unread, content.permitsUnconfirmedReads { content.state = .unconfirmed(id, term: term) }

@@ -30,9 +30,7 @@ extension SectorCluster {
     guard let unconfirmedTerm = confirmations.first?.unconfirmedTerm else {
       // These operations do not learn whether something is committed, so their later reads must be confirmed in
       // advance.
-      for confirmation in confirmations where !InjectedServiceFault.performStaleRequests.isEnabled {
-        confirmation.requireAdvanceConfirmation()
-      }
+      for confirmation in confirmations { confirmation.requireAdvanceConfirmation() }
       return await self.confirmingReads { () async throws(Never) in await body() }
     }
     let (result, state) = await ReadConfirmation.deferringConfirmation(self, owing: unconfirmedTerm) {

@@ -30,7 +30,6 @@ package struct ClusterTiming: Hashable, Sendable {
 extension SectorCluster {
   /// Returns when this member has applied every commit that was answered before the call.
   package func waitUntilCurrent() async throws(SectorError) {
-    if InjectedServiceFault.readWithoutConfirmation.isEnabled { return }
     if self.replica.isReadConfirmed { return }
     if ReadConfirmation.isConfirmedOrDeferrable(self, leadingIn: self.replica.readyLeadingTerm) { return }
     let span = RecordedSpan.begin("confirm")
@@ -75,14 +74,12 @@ extension SectorCluster {
       counts = try Self.inodeCounts(self.store)
       nextGeneration = try Self.nextGeneration(self.store)
       freeze = try Freeze(of: self.store)
-      let storedLocks =
-        InjectedServiceFault.forgetLocksOnFailover.isEnabled ? [:] : try Self.locks(in: self.store)
+      let storedLocks = try Self.locks(in: self.store)
       locks = LeaderLockTable(
         storedLocks, term: term, lastToken: try Self.storedNumber(self.store, FencingTokens.factKey),
         at: self.monotonicNow())
       openInodes = OpenInodes(isMarked: try Self.hasOpenInodesMark(in: self.store), at: self.monotonicNow())
-      leaseSummaries =
-        InjectedServiceFault.forgetLeasesOnFailover.isEnabled ? [:] : try LeaseSummary.all(in: self.store)
+      leaseSummaries = try LeaseSummary.all(in: self.store)
     } catch {
       throw self.error(error)
     }

@@ -237,7 +237,6 @@ package final class SectorCluster: Sendable {
     configuration.idleHeartbeatInterval = timing.idleHeartbeatInterval
     configuration.electionTimeout = timing.electionTimeout
     configuration.clockDriftBound = timing.clockDriftBound
-    configuration.injectedFault = InjectedServiceFault.inConsensus
     do {
       return try ReplicaDriver(store: store, log: log, configuration: configuration, transport: transport)
     } catch {

@@ -69,7 +69,7 @@ struct CachedDataChange: Hashable, Sendable {
     }
     if type == .credential { changes.append(Self(subject: Subject(.access, of: inode))) }
     guard type == .directory else { return changes }
-    if new?.content.part.version != old.content.part.version, !InjectedServiceFault.keepAbsentNamesLeased.isEnabled {
+    if new?.content.part.version != old.content.part.version {
       changes.append(Self(subject: Subject(.absentNames, of: inode), directories: [inode], origin: holder))
     }
     let (former, present) = (old.attributes.part, new?.attributes.part)

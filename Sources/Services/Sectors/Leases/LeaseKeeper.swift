@@ -183,7 +183,7 @@ package final class LeaseKeeper: Sendable {
   ) async -> (LeaseTable.Announcement?, isSettled: Bool) {
     let announced = self.update { $0.term == term ? $0.announce(changes(), at: self.now()) : nil }
     guard let (announcement, awaited) = announced else { return (nil, false) }
-    if awaited.isEmpty || InjectedServiceFault.ignoreUnconfirmedRecalls.isEnabled { return (announcement, true) }
+    if awaited.isEmpty { return (announcement, true) }
     return (announcement, await self.waitUntilSettled(awaited, in: term))
   }
 

@@ -12,8 +12,7 @@ extension LeaseTable {
       self.lastUnrecordedChangeEnd.map({ $0 < start }) ?? true, self.mayGetLease(id, of: directory, at: now)
     else { return nil }
     func hasChanged(_ data: CachedData, of inode: InodeNumber, since start: Instant) -> Bool {
-      !InjectedServiceFault.leaseChangingFiles.isEnabled
-        && self.recentChanges.hasChange(of: .init(data, of: inode), since: start, unknownTo: id)
+      self.recentChanges.hasChange(of: .init(data, of: inode), since: start, unknownTo: id)
     }
     let path = read.path
     guard path.count <= LeaseLimits.depthMax,

@@ -126,7 +126,6 @@ struct LeaseTable: Sendable {
   /// Notes that a stream has ended. The holder may not know that, so its leases stay until they expire.
   mutating func detach(_ id: LeaseHolderID, from stream: StreamNumber) {
     guard self.holders[id]?.stream == stream else { return }
-    if InjectedServiceFault.endLeasesWithStream.isEnabled { return self.remove(id) }
     self.closeStream(of: id)
   }
 

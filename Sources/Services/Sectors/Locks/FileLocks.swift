@@ -31,7 +31,6 @@ struct FileLocks: Hashable, Sendable {
   /// A lock of another holder that excludes this request, or nil.
   func conflict(with request: LockRequest) -> Grant? {
     guard let kind = request.kind else { return nil }
-    if InjectedServiceFault.upgradeLocksUnchecked.isEnabled, self.holdings[request.holder] != nil { return nil }
     return self.grants.first { grant in
       grant.holder != request.holder && grant.kind.excludes(kind) && grant.range.overlaps(request.range)
     }

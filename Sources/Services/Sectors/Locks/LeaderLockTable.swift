@@ -60,8 +60,7 @@ struct LeaderLockTable: Sendable {
   ///   - term: the term in which this member leads.
   ///   - lastToken: the last stored token, if any.
   init(_ files: [InodeNumber: FileLocks] = [:], term: UInt64 = 0, lastToken: UInt64? = nil, at now: Instant) {
-    let isRestarted = InjectedServiceFault.restartFencingTokens.isEnabled
-    self.lastToken = isRestarted ? 0 : FencingTokens.lastTokenAtTermStart(in: term, written: lastToken)
+    self.lastToken = FencingTokens.lastTokenAtTermStart(in: term, written: lastToken)
     for (inode, locks) in files {
       self.set(locks, of: inode)
       for holder in locks.holdings.keys { self.leases[holder] = Lease(inode: inode, expiresAt: now + LockLimits.lease) }
@@ -85,7 +84,7 @@ struct LeaderLockTable: Sendable {
   }
 
   private func hasExpired(_ holder: LockHolder, at now: Instant) -> Bool {
-    InjectedServiceFault.endLocksEarly.isEnabled || (self.leases[holder].map { $0.expiresAt <= now } ?? true)
+    self.leases[holder].map { $0.expiresAt <= now } ?? true
   }
 
   /// The lock that excludes a request, or nil.
@@ -120,9 +119,7 @@ struct LeaderLockTable: Sendable {
       ended.append(former)
     }
     if let kind = request.kind {
-      if let refusal = self.refusal(of: request, kind, locks, inode, mayUseReserve, at: now),
-        !InjectedServiceFault.grantConflictingLocks.isEnabled
-      {
+      if let refusal = self.refusal(of: request, kind, locks, inode, mayUseReserve, at: now) {
         return .refused(refusal)
       }
       self.lastToken += 1

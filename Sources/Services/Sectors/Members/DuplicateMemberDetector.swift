@@ -17,9 +17,7 @@ struct DuplicateMemberDetector: Sendable {
     var pauseCount = 0
 
     mutating func hear(at now: ContinuousClock.Instant) {
-      if self.firstHeard != nil, now - self.lastHeard > DuplicateMemberDetector.runActivityTimeout,
-        !InjectedServiceFault.refuseRestartedMembers.isEnabled
-      {
+      if self.firstHeard != nil, now - self.lastHeard > DuplicateMemberDetector.runActivityTimeout {
         self.pauseCount += 1
         self.firstHeard = nil
       }
@@ -42,15 +40,12 @@ struct DuplicateMemberDetector: Sendable {
           self.runs.remove(at: self.runs[0].lastHeard <= self.runs[1].lastHeard ? 0 : 1)
         }
         // Earlier messages of the other run say nothing about whether it still runs.
-        if !InjectedServiceFault.refuseRestartedMembers.isEnabled {
-          for index in self.runs.indices { (self.runs[index].firstHeard, self.runs[index].pauseCount) = (nil, 0) }
-        }
+        for index in self.runs.indices { (self.runs[index].firstHeard, self.runs[index].pauseCount) = (nil, 0) }
         self.runs.append(.init(number: number, firstHeard: now, lastHeard: now))
       }
       guard self.runs.count == 2,
         self.runs.allSatisfy({ run in
-          let end = InjectedServiceFault.refuseRestartedMembers.isEnabled ? now : run.lastHeard
-          let isSteady = run.firstHeard.map { end - $0 >= DuplicateMemberDetector.observationTime } ?? false
+          let isSteady = run.firstHeard.map { run.lastHeard - $0 >= DuplicateMemberDetector.observationTime } ?? false
           return (isSteady || run.pauseCount > DuplicateMemberDetector.latePauseCountMax)
             && now - run.lastHeard <= DuplicateMemberDetector.runActivityTimeout
         }),

@@ -75,7 +75,6 @@ package final class IncarnationGuard: Sendable {
 
   /// Adopts a later incarnation, or stops this member because of it.
   private func end(by warrant: RecoveryWarrant) throws(MemberError) {
-    if InjectedServiceFault.keepSupersededData.isEnabled { return }
     let isNews = self.state.withLock { state in
       guard !state.isSuperseded, ClusterIncarnation(warrant).supersedes(state.present) else { return false }
       if self.hasStore { state.isSuperseded = true } else { state.present = ClusterIncarnation(warrant) }
