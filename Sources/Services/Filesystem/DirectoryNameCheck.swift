@@ -43,7 +43,7 @@ extension Edit {
   /// - Parameter found: that name; nil to skip this check.
   /// - Throws: `keyOutdated` if the directory was renamed. The caller must resolve the path again.
   func requireSameName(_ directory: InodeState, _ found: FoundDirectoryName?) async throws(FilesystemError) {
-    guard let found, !InjectedServiceFault.nameFilesInRemovedDirectories.isEnabled else { return }
+    guard let found else { return }
     let record = try self.originalRecord(of: directory)
     // The home and delegated directories never go to the trash. Their links part also changes for other reasons, and
     // that of the home may come from a slightly stale copy.

@@ -214,7 +214,6 @@ struct Edit: Sendable {
   func requirePermission(
     _ wanted: Permission, in directory: InodeState, isReached: Bool = true
   ) throws(FilesystemError) {
-    if InjectedServiceFault.changeNamesWithoutPermission.isEnabled { return }
     let rules = try self.originalRecord(of: directory).attributes.part.rules
     guard (isReached ? rules : rules.belowClosedDirectory).permits(wanted, caller: self.caller)
     else {

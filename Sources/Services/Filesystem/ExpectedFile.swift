@@ -29,7 +29,7 @@ package struct ExpectedFile: Hashable, Sendable {
   ///   - version: the version of the file's record.
   ///   - lastChange: the version that last changed a part that matters. Other parts may have changed since.
   func requireUnchanged(_ file: FileID, at version: Version, lastChange: Version) throws(FilesystemError) {
-    guard let requiredFileVersion, !InjectedServiceFault.ignoreExpectedVersions.isEnabled else { return }
+    guard let requiredFileVersion else { return }
     guard file == requiredFileVersion.fileID, lastChange <= requiredFileVersion.version,
       requiredFileVersion.version <= version
     else { throw .fileChanged }

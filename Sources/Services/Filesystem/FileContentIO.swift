@@ -258,7 +258,7 @@ final class FileContentIO: Sendable {
     let file = change.content.fileID
     let size = UInt64(change.content.sectorSize)
     let sectorCount = TreeShape.sectorCount(byteCount: byteCount, sectorSize: change.content.sectorSize)
-    if byteCount < change.content.size, byteCount % size != 0, !InjectedServiceFault.keepTruncatedBytes.isEnabled {
+    if byteCount < change.content.size, byteCount % size != 0 {
       // Seal the last sector again without the removed bytes, so that they do not reappear when the file grows.
       let start = byteCount - byteCount % size
       let kept = try await self.read(

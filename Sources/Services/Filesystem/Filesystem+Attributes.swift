@@ -70,7 +70,7 @@ extension Filesystem {
     let rules = record.attributes.part.rules
     let isCredential = record.attributes.part.type == .credential
     let isPermitted =
-      if (change.requiresFileOwner && !InjectedServiceFault.letWritersChangeModes.isEnabled) || change.owner != nil {
+      if change.requiresFileOwner || change.owner != nil {
         // Only the owner of the root directory may change a file's owner, or the permissions of a credential file.
         rules.owner == caller && (change.owner ?? caller) == caller && !isCredential
       } else {

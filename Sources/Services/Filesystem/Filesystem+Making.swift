@@ -45,7 +45,7 @@ extension Filesystem {
       }
     } catch {
       // Another caller may have created it meanwhile.
-      guard parents, !InjectedServiceFault.refuseExistingDirectories.isEnabled, case .alreadyExists = error else {
+      guard parents, case .alreadyExists = error else {
         throw error
       }
       if let info = try await self.existingDirectoryInfo(name.fileReference.path, for: request.caller) { return info }

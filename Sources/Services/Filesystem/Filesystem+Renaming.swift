@@ -166,9 +166,7 @@ extension Filesystem {
     try await edit.openDirectory(rename.to)
     try await edit.requireSameName(rename.to, rename.targetParentName)
     for (parent, directory) in rename.trashedDirectories { try await edit.requireNotCondemned(directory, in: parent) }
-    if !InjectedServiceFault.renameOutOfReadOnlyDirectories.isEnabled {
-      try edit.requirePermission([.write, .execute], in: rename.from, isReached: rename.isSourceReached)
-    }
+    try edit.requirePermission([.write, .execute], in: rename.from, isReached: rename.isSourceReached)
     try edit.requirePermission([.write, .execute], in: rename.to, isReached: rename.isTargetReached)
     guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
     guard entry.type != .credential else { throw .wrongType }
@@ -243,7 +241,7 @@ extension Filesystem {
   ) async throws(FilesystemError) -> Bool {
     if rename.noReplace { throw .alreadyExists }
     // The file is new. Resolve the path again to find out whether it goes to the trash.
-    if rename.expectsFreeName, !InjectedServiceFault.deleteFilesCreatedDuringRename.isEnabled {
+    if rename.expectsFreeName {
       throw .keyOutdated(target.fileID)
     }
     if try await edit.removeDanglingEntry(target, from: rename.to) { return false }

@@ -89,7 +89,7 @@ extension Filesystem {
       try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file else { throw .wrongType }
-      guard file == nil || file == state.fileID || InjectedServiceFault.continueWritesInOtherFiles.isEnabled else {
+      guard file == nil || file == state.fileID else {
         throw .fileChanged
       }
       return try await self.changeContent(state, change, request) { record throws(FilesystemError) in

@@ -341,7 +341,7 @@ package final class Filesystem: Sendable {
     while responses.count < requests.count {
       // This request may have read stale data, and its caller will retry the whole operation. Do not perform it here,
       // too.
-      if requests[responses.count].mayBeStale, !InjectedServiceFault.performStaleRequests.isEnabled {
+      if requests[responses.count].mayBeStale {
         responses.append(.failure(.sector(.busy)))
         continue
       }
@@ -397,7 +397,7 @@ package final class Filesystem: Sendable {
     // After `leadershipLost` and `notServing`, the commit may have been applied. A retry could mistake its result for
     // another caller's change.
     switch refusal {
-    case .sector(.leadershipLost) where !InjectedServiceFault.repeatSharedRequests.isEnabled, .sector(.notServing):
+    case .sector(.leadershipLost), .sector(.notServing):
       return requests.map { _ in .failure(refusal) }
     default: if requests.count == 1 { return [.failure(refusal)] }
     }

@@ -47,7 +47,6 @@ package struct OperationContext: Sendable {
   }
 
   var identifiedOperation: IdentifiedOperation? {
-    if InjectedServiceFault.ignoreOperationIDs.isEnabled { return nil }
     guard let operation = self.operation, let path = self.caller.path else { return nil }
     return IdentifiedOperation(id: operation, principal: path, request: self.fingerprint)
   }

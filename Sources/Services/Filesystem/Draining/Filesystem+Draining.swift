@@ -381,7 +381,6 @@ extension Filesystem {
 
   /// Runs passes until one finds no differences. Throws `contended` after `drainPassesAfterFreezeMax` passes.
   private func runPassesUntilClean(_ pass: inout DrainPass, _ kind: DrainPass.Kind) async throws(FilesystemError) {
-    if kind == .exceptCredentials, InjectedServiceFault.forgetLastCopies.isEnabled { return }
     for _ in 0..<Self.drainPassesAfterFreezeMax {
       try await pass.run(kind)
       if pass.isClean { return }

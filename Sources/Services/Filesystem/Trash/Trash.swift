@@ -131,7 +131,6 @@ struct Trash: Sendable {
         // Items that are being deleted cannot be restored.
         guard let name = TrashName(entry.name), !name.isCondemned,
           try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, caller)
-            || InjectedServiceFault.listTrashOfOthers.isEnabled
         else { continue }
         var item = TrashItem(name, under: keptSeconds)
         if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }

@@ -20,8 +20,7 @@ enum TrashStanding: Hashable, Sendable {
   ) async throws(FilesystemError) -> TrashStanding {
     var standings = TrashStandings(in: directory)
     let standing = try await standings.standing(of: item, &edit)
-    guard let name = TrashName(item.name), name.kind != .removed, item.type == .file, !place.callerHoldsKey,
-      !InjectedServiceFault.openVersionsOfClosedFiles.isEnabled
+    guard let name = TrashName(item.name), name.kind != .removed, item.type == .file, !place.callerHoldsKey
     else { return standing }
     if case .version(let file) = standing { try await edit.requireReadable(file.fileID, at: place) }
     if try await edit.attributes(of: item.fileID).rules.owner == edit.caller.path { return standing }

@@ -51,7 +51,7 @@ extension Edit {
     var history = FileHistory(in: upload.parent)
     let present = try await self.entry(upload.name, in: upload.parent)
     if let present {
-      guard !upload.mustBeNew || InjectedServiceFault.replaceNewFiles.isEnabled else { throw .alreadyExists }
+      guard !upload.mustBeNew else { throw .alreadyExists }
       let isLink = upload.takesName && present.type == .symbolicLink
       guard present.type == .file || isLink else { throw present.type == .directory ? .isDirectory : .wrongType }
       let old = try await self.draft(present.fileID)

@@ -101,8 +101,7 @@ extension Filesystem {
       try self.requirePermission(.write, of: known.record, at: place, for: request.caller)
     } catch {
       // An earlier attempt of the request may have created this file, with a mode that forbids writing.
-      let isChecked = !InjectedServiceFault.refuseRepeatedReadOnlyUploads.isEnabled
-      if isChecked, try await self.wasAlreadyPerformed(request, in: parent) { return true }
+      if try await self.wasAlreadyPerformed(request, in: parent) { return true }
       throw error
     }
     if let replaced, try await !self.wasAlreadyPerformed(request, in: parent) {
