@@ -116,6 +116,7 @@ package.targets += folder(
     module("Actors", []),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
     module("Signals", ["CLinux"]),
+    module("Support", []),
     module("Telemetry", [.coreMetrics]),
     module("Traces", [.tracing]),
     module("Trust", ["CSymmetric", .crypto, .x509, .asn1]),

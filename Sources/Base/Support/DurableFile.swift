@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import Glibc
+
+/// An error that can describe a failed system call.
+package protocol SystemCallFailure: Error {
+  /// Describes the failure in `errno`.
+  static func systemError(_ call: String, _ path: String) -> Self
+}
+
+/// Writes small files so that a crash leaves the old content or the new one, and reads them. Blocks the thread.
+package enum DurableFile<Failure: SystemCallFailure> {
+  /// Writes a file with mode 0600. A crash leaves at worst a stray file whose name begins with a dot.
+  ///
+  /// - Parameters:
+  ///   - replaces: false to fail with `EEXIST` if the name is taken.
+  ///   - syncsName: false if the caller synchronizes the directory, after several files.
+  package static func write(
+    _ bytes: [UInt8], to path: String, replaces: Bool = true, syncsName: Bool = true
+  ) throws(Failure) {
+    let temporary = Self.temporaryPath(for: path)
+    let file = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard file >= 0 else { throw .systemError("open", path) }
+    var isRenamed = false
+    defer { if !isRenamed { unlink(temporary) } }
+    do throws(Failure) {
+      guard writeAll(bytes, to: file) else { throw .systemError("write", path) }
+      guard fsync(file) == 0 else { throw .systemError("fsync", path) }
+    } catch {
+      close(file)
+      throw error
+    }
+    guard close(file) == 0 else { throw .systemError("close", path) }
+    if replaces {
+      guard rename(temporary, path) == 0 else { throw .systemError("rename", path) }
+      isRenamed = true
+    } else {
+      guard link(temporary, path) == 0 else { throw .systemError("link", path) }
+    }
+    if syncsName { try Self.synchronize(directory: Self.split(path).parent) }
+  }
+
+  /// Makes the names in a directory durable.
+  package static func synchronize(directory path: String) throws(Failure) {
+    let directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    guard directory >= 0 else { throw .systemError("open", path) }
+    defer { close(directory) }
+    guard fsync(directory) == 0 else { throw .systemError("fsync", path) }
+  }
+
+  /// Reads an open file to its end; nil if it has more than `limit` bytes.
+  package static func readAll(_ file: Int32, _ path: String, limit: Int) throws(Failure) -> [UInt8]? {
+    var bytes: [UInt8] = []
+    var buffer = [UInt8](repeating: 0, count: 16 << 10)
+    while bytes.count <= limit {
+      let count = buffer.withUnsafeMutableBytes { read(file, $0.baseAddress, $0.count) }
+      if count < 0 && errno == EINTR { continue }
+      guard count >= 0 else { throw .systemError("read", path) }
+      if count == 0 { return bytes }
+      bytes.append(contentsOf: buffer.prefix(count))
+    }
+    return nil
+  }
+
+  /// A random, hidden name beside `path`.
+  package static func temporaryPath(for path: String) -> String {
+    let (parent, name) = Self.split(path)
+    return "\(parent)/.\(name).\(UInt64.random(in: .min ... .max)).new"
+  }
+
+  package static func split(_ path: String) -> (parent: String, name: String) {
+    var path = path.unicodeScalars[...]
+    while path.count > 1, path.last == "/" { path.removeLast() }
+    guard let slash = path.lastIndex(of: "/") else { return (".", String(path)) }
+    return (slash == path.startIndex ? "/" : String(path[..<slash]), String(path[slash...].dropFirst()))
+  }
+}
+
+/// Writes all bytes, also if signals interrupt that. Returns false after a failure, which is then in `errno`.
+package func writeAll(_ bytes: [UInt8], to file: Int32) -> Bool {
+  var rest = bytes[...]
+  while !rest.isEmpty {
+    let count = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
+    if count < 0 && errno == EINTR { continue }
+    guard count > 0 else { return false }
+    rest.removeFirst(count)
+  }
+  return true
+}
