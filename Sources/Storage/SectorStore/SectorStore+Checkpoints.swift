@@ -107,7 +107,7 @@ extension SectorStore {
       do throws(StoreError) {
         do throws(FileError) {
           // The log's copies of these blocks can be recycled after the checkpoint, so the slots must be durable first.
-          if !InjectedStoreFault.checkpointUnsyncedSectors.isEnabled { try self.sectors.syncWritten() }
+          try self.sectors.syncWritten()
           try self.nodes.syncWritten()
         } catch {
           throw .failed("\(error)")

@@ -249,7 +249,6 @@ extension MountedTree {
     let own = try self.opening(handle)
     var failure: (any Error)?
     for opening in self.state.withLock({ $0.files.all(of: own.file.node) }) where opening.writes.hasWritesOrFailure {
-      if InjectedMountFault.syncOnlyOwnOpening.isEnabled, opening.writes !== own.writes { continue }
       do {
         // Keep the error for the programs that use the other openings.
         try await opening.writes.flushReportingFailure(forgets: opening.writes === own.writes)
@@ -364,7 +363,7 @@ extension MountedTree {
       byteCount == write.bytes.count ? write.bytes : Array(write.bytes.prefix(byteCount)),
       at: goesToEnd ? nil : write.offset, clearsSetID: write.clearsSetID)
     // O_SYNC includes this bit. Without its cache, the kernel leaves such syncs to the filesystem.
-    if write.flags & O_DSYNC != 0, !InjectedMountFault.ignoreSyncFlag.isEnabled {
+    if write.flags & O_DSYNC != 0 {
       try await opening.writes.flushReportingFailure()
     }
     if !write.isFromCache {

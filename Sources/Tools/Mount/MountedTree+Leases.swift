@@ -105,7 +105,6 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
   }
 
   func leasesLost() {
-    if InjectedMountFault.keepLeasesOfLostStream.isEnabled { return }
     self.noteRoot()
     self.leases.withCache { cache, _ in cache.loseLeases() }
   }

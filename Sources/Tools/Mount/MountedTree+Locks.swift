@@ -12,7 +12,7 @@ extension MountedTree {
   /// Takes, changes or releases a lock.
   func setLock(_ node: FUSENode, _ handle: FUSEHandle, _ lock: FUSELock, waits: Bool) async throws -> FUSEReply {
     // Store pending writes first, so that the next owner of the lock sees them.
-    if !InjectedMountFault.unlockBeforeStoring.isEnabled { await self.waitForWrites(node) }
+    await self.waitForWrites(node)
     let owner = LockOwner(node: node, number: lock.owner, isFlock: lock.isFlock)
     guard let kind = FileLockKind(lock.kind) else {
       if let holder = self.state.withLock({ $0.locks[owner] }) {

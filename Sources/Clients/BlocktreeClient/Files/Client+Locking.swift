@@ -134,10 +134,6 @@ private final class HeldLock: Sendable {
   /// Keeps the lock, if necessary by taking it over at another process. Returns when the lock is lost or about to be,
   /// or when the task is cancelled.
   func holdUntilLost() async {
-    if InjectedClientFault.keepLostLocks.isEnabled {
-      while (try? await Task.sleep(for: Self.checkInterval)) != nil {}
-      return
-    }
     while !Task.isCancelled {
       let file = self.file.withLock { $0 }
       let end = file.leaseEnd - Client.lockSafetyMargin

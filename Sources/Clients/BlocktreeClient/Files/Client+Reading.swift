@@ -134,9 +134,7 @@ struct FileReadStream {
     try await connection.filesystem.read(request, options: options) { response in
       var (pieces, byteCount): ([Data], UInt64) = ([], 0)
       for try await message in response.messages {
-        if message.hasInfo, message.info.fileID != info.fileID || message.info.version != info.version,
-          !InjectedClientFault.resumeReadsInOtherVersions.isEnabled
-        {
+        if message.hasInfo, message.info.fileID != info.fileID || message.info.version != info.version {
           throw BlocktreeError.changedDuringRead(request.path)
         }
         byteCount += UInt64(message.data.count)

@@ -76,7 +76,7 @@ extension Client {
           Blocktree_V1_WatchRequest.with {
             $0.path = asked
             $0.recursive = recursive
-            $0.position = Data(InjectedClientFault.forgetWatchPositions.isEnabled ? [] : state.position?.bytes ?? [])
+            $0.position = Data(state.position?.bytes ?? [])
             $0.anyMember = state.acceptsAnyMember
           }
         }

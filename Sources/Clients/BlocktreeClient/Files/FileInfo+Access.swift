@@ -22,7 +22,6 @@ extension FileInfo {
   /// The mode of a new copy until it gets the group and access list of the original. Group and others get only the
   /// permissions that every caller has, so the copy is never more open than the original.
   package var initialCopyMode: FileMode {
-    if InjectedClientFault.openCopiesEarly.isEnabled { return self.mode }
     let all = AccessRules(self).map { UInt16($0.permissionsOfEveryCaller.rawValue) } ?? 0
     return FileMode(rawValue: self.mode.rawValue & 0o700 | all << 3 | all)
   }

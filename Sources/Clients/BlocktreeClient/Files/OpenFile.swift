@@ -178,7 +178,7 @@ public final class OpenFile: Sendable {
     var request = Blocktree_V1_WriteRequest()
     if let former {
       guard self.acceptsPipelinedWrites, let id = former.id else { throw BlocktreeError.previousWriteUnknown }
-      if !InjectedClientFault.forgetFormerWrites.isEnabled { request.header.follows = id }
+      request.header.follows = id
     }
     request.header.openFile = self.address
     request.header.writeMode = offset == nil ? .append : .atOffset

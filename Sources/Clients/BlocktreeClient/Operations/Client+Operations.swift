@@ -12,7 +12,7 @@ extension Client {
 
   /// Performs a request at one cluster.
   static func perform(_ request: FileRequest, in attempt: inout ClusterAttempt) async throws -> FileResponse {
-    guard request.takesOperationID, !InjectedClientFault.repeatWithoutOperationIDs.isEnabled else {
+    guard request.takesOperationID else {
       return FileResponse(
         result: try await attempt.call(isRepeatable: { request.isRepeatable }) { connection, options in
           try await request.send(over: connection, options)

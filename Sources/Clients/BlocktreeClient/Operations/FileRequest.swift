@@ -20,6 +20,5 @@ extension FileRequest {
   /// Whether the operation may be retried when its answer was lost.
   var isRepeatable: Bool {
     !self.call.isMutation || self.takesOperationID && self.id != nil
-      || InjectedClientFault.repeatWithoutOperationIDs.isEnabled
   }
 }

@@ -74,7 +74,6 @@ struct AddressPublisher: ServiceLifecycle.Service {
 
   /// Updates the credential file. The change is durable on a majority when this returns.
   func publish(_ addresses: [NetworkAddress]) async throws {
-    if InjectedServiceFault.keepFormerAddress.isEnabled { return }
     guard let (file, volume) = try await self.outdatedCredentialFile(for: addresses) else { return }
     guard let record = try await volume.record(file) else { throw SectorError.notFound(file) }
     guard let next = try self.replacement(for: record, addresses) else { return }

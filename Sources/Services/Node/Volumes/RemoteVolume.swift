@@ -94,9 +94,6 @@ final class RemoteVolume: Volume {
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try self.requireOwnGeneration(file)
-    if InjectedServiceFault.readCachedRemoteRecords.isEnabled, let record = self.cachedRecords.withLock({ $0[file] }) {
-      return record
-    }
     var request = Blocktree_V1_ReadRecordsRequest()
     request.fileIds = [file.message]
     let messages = try await self.cluster.call(.read) { [request] call in

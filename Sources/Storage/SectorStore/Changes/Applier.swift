@@ -69,9 +69,7 @@ struct Applier: Sendable {
       self.unappliedEntries.removeLast()
     }
     // New entries will have these indexes. Their blocks are not in the slots yet.
-    if !InjectedStoreFault.applyReplacedEntriesEarly.isEnabled {
-      self.blocksWrittenThrough = min(self.blocksWrittenThrough, LogIndex(index.rawValue - 1))
-    }
+    self.blocksWrittenThrough = min(self.blocksWrittenThrough, LogIndex(index.rawValue - 1))
     return blocks
   }
 

@@ -56,7 +56,7 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
       guard var quota = self.quotas[scope] else { continue }
       // Wrapping arithmetic, so that a removal always subtracts exactly what was added.
       quota.used &+= UInt64(bitPattern: difference)
-      if difference > 0, quota.isCounted, quota.used > quota.limit, !InjectedStoreFault.ignoreSpaceLimits.isEnabled {
+      if difference > 0, quota.isCounted, quota.used > quota.limit {
         throw .quotaExceeded(quota, growth: UInt64(difference))
       }
       updated.append(quota)

@@ -196,7 +196,6 @@ struct SnapshotImportState: Sendable {
       guard let highest = self.highestSequences[session], sequence <= highest else {
         throw .invalid(.resultWithoutSession)
       }
-      if InjectedStoreFault.dropResultsFromSnapshots.isEnabled { break }
       self.layer.results[session, default: [:]][sequence] = bytes
     case .certificate(let digest, let bytes): self.layer.certificates[digest] = bytes
     case .fact(let key, let value): self.layer.facts[key] = value

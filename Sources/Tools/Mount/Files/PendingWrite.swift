@@ -71,9 +71,7 @@ struct PendingWrite: Hashable, Sendable {
     guard let begin = self.offset else { return offset == nil ? self.bytes.count : nil }
     guard let offset, offset >= begin else { return nil }
     let distance = offset - begin
-    guard distance <= UInt64(self.bytes.count) else {
-      return InjectedMountFault.mergeDistantWrites.isEnabled ? self.bytes.count : nil
-    }
+    guard distance <= UInt64(self.bytes.count) else { return nil }
     return Int(distance)
   }
 }

@@ -114,7 +114,7 @@ extension LeaseCache {
   }
 
   private func isStopped(_ ticket: Ticket, by subject: LeaseFences.Subject) -> Bool {
-    self.fences.stops(ticket, about: subject) && !InjectedMountFault.cacheOvertakenAnswers.isEnabled
+    self.fences.stops(ticket, about: subject)
   }
 
   private mutating func recordDescription(_ info: FileInfo, _ granted: Granted) {
@@ -148,7 +148,7 @@ extension LeaseCache {
   /// Forgets a name, and ignores answers about it until the change has ended.
   mutating func beginChange(of name: PathComponent, in reference: DirectoryReference, at now: Instant) -> OwnChange {
     var wasAbsent = false
-    if let id = self.id(of: reference), !InjectedMountFault.keepNamesOfOwnChanges.isEnabled {
+    if let id = self.id(of: reference) {
       wasAbsent = self.directories[id]?.answer(name) == .absent
       self.update(id) {
         $0.set(name, to: nil)

@@ -65,7 +65,7 @@ struct LeaseCache: Sendable {
   // MARK: Answers
 
   private func isValid(at now: Instant) -> Bool {
-    self.expiry.map { now < $0 || InjectedMountFault.answerFromExpiredLeases.isEnabled } ?? false
+    self.expiry.map { now < $0 } ?? false
   }
 
   mutating func noteUse(of directory: FileID?, at now: Instant) {

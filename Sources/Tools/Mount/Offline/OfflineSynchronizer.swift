@@ -342,7 +342,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   /// The file whose content the copy shows for an entry; nil for none. Blocks.
   private func copiedFile(of entry: OfflineDirectory.Entry?) -> FileID? {
-    guard let entry, !InjectedMountFault.dropReplacedCopies.isEnabled else { return nil }
+    guard let entry else { return nil }
     return [entry.id, entry.replacedID].compactMap { $0 }.first { self.copy.store.contains(.content($0)) }
   }
 

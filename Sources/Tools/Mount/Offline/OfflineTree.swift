@@ -38,7 +38,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
   }
 
   private func change<Result>(_ change: (Live) async throws -> Result) async throws -> Result {
-    guard self.reachability.isReachable || InjectedMountFault.changeKeptFolders.isEnabled else {
+    guard self.reachability.isReachable else {
       throw MountErrno(EROFS)
     }
     return try await self.reachability.trackingDuration { try await change(self.live) }

@@ -65,8 +65,7 @@ extension BackupTree {
     }
     var offset: UInt64 = 0
     let content = try self.content(of: found)
-    let end = InjectedClientFault.shortenFilesFromBackups.isEnabled ? max(content.size, 1) - 1 : content.size
-    for try await part in SealedFileReader(content: content, path: found.path, rest: 0..<end) {
+    for try await part in SealedFileReader(content: content, path: found.path, rest: 0..<content.size) {
       let (data, start) = (Data(part), offset)
       try await LocalFile.onThread { try write(data, start) }
       offset += UInt64(part.count)
