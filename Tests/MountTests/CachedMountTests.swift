@@ -240,7 +240,7 @@ struct CachedMountTests {
       await elsewhere.close()
       _ = try await mount.tree.makeFile(TreePath(parsing: "/journal"), mode: 0o644)
       #expect(await set(.exclusive) == .done)
-      #expect(mount.notifications == same + [.contents(file.node, offset: 0, byteCount: 0)])
+      #expect(mount.notifications == same + [.contents(file.node, offset: 0, byteCount: 0), .size(file.node, 4)])
       #expect(try await mount.attributes(of: file.node).size == 4)
       #expect(try await mount.read(file) == Array("news".utf8))
       _ = try await mount.entry(.lookup(name: "journal"))
