@@ -47,9 +47,6 @@ struct ResolvedPath: Sendable {
 }
 
 extension Filesystem {
-  /// Maximum number of symbolic links in one resolution.
-  private static let symbolicLinksMax = 40
-
   /// Resolves a path. Follows symbolic links on the way and, with `follow`, as the last component.
   ///
   /// - Parameters:
@@ -121,19 +118,57 @@ extension Filesystem {
     // Only the processes that serve a path can check permissions for it.
     guard self.home.path.isSameOrAncestor(of: path) else { throw self.parentRedirection(upTo: nil) }
     var way = PathWalk(
-      root: self.homeDirectory, home: self.home.path, isReached: try await self.mayReachHome(caller),
+      path, root: self.homeDirectory, home: self.home.path, isReached: try await self.mayReachHome(caller),
       isUnlimited: expectedTarget.known != nil)
     if self.holdsAncestorReadcap(caller) { way.setCallerHoldsKey() }
-    guard var names = way.backtrackToward(path.components) else { throw self.parentRedirection(upTo: nil) }
     /// The entry of the current directory, and the directory that holds the entry.
     var step: (parent: InodeState, entry: DirectoryEntry)?
     /// Whether the caller may pass all directories that lead to the symbolic links followed so far.
     var mayFollow = true
-    var links = 0
+    /// Checks the permissions of the current directory.
+    func pass(_ record: InodeRecord, _ mayPass: inout Bool) throws(FilesystemError) -> (
+      mayKnowNames: Bool, isLetIn: Bool
+    ) {
+      let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
+      if self.holdsReadcap(caller, record) {
+        // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
+        way.setCallerHoldsKey()
+        let rules = record.attributes.part.rules
+        mayPass =
+          mayFollow
+          && (mayPass ? rules : rules.belowClosedDirectory).permits(needed, caller: caller)
+      } else if !self.permits(needed, record, caller) {
+        if caller == .anonymous { throw .permissionDenied }
+        mayPass = false
+      }
+      let mayKnowNames = mayPass || way.callerHoldsKey
+      // A caller with a permission of its own for this directory may know the names in it.
+      return (mayKnowNames, mayKnowNames || self.hasCallerSpecificPermission(needed, record, caller))
+    }
+    func follow(_ target: [UInt8]?, mayKnowNames: Bool) throws(FilesystemError) {
+      (mayFollow, step) = (mayKnowNames, nil)
+      guard let outside = try way.follow(target) else { return }
+      // Do not reveal the target of a link that lies in a directory closed to the caller.
+      throw mayKnowNames ? self.parentRedirection(upTo: try Self.path(outside)) : .permissionDenied
+    }
     while true {
       let directory = way.directory
       var mayPass = mayFollow && way.mayReachDirectory
-      guard let name = names.popFirst() else {
+      let (names, isLast) = (way.position.names, way.position.isAtLastName)
+      if way.position.willAscend {
+        guard let record = try await self.newestVersionOrStaleHome(directory)?.known.record else {
+          if let step { try await self.requireEntryRemoved(step.entry, from: step.parent) }
+          return nil
+        }
+        // The path in a redirect cannot contain "..". So the names that another cluster serves are not looked up.
+        if names.isEmpty || directory.key == nil || self.isServedElsewhere(record) {
+          let (mayKnowNames, isLetIn) = try pass(record, &mayPass)
+          guard isLetIn else { throw .permissionDenied }
+          try follow(nil, mayKnowNames: mayKnowNames)
+          continue
+        }
+      }
+      guard let name = names.first else {
         if caller == .anonymous { try await self.requireReadableByEveryone(directory) }
         // The path leads to the home. Its entry is in the directory above, so check that directory as the parent.
         if let above = self.ancestors.ancestorRecords?.first, way.directories.count == 1 {
@@ -147,7 +182,7 @@ extension Filesystem {
       }
       if directory.key == nil {
         try await self.redirectForMissingKey(
-          directory, at: way, then: [name] + names, for: caller, mayPass, needsMember: needsMember)
+          directory, at: way, then: Array(names), for: caller, mayPass, needsMember: needsMember)
       }
       guard let looked = try await self.recordAndEntry(for: name, in: directory) else {
         if let step, step.entry.fileID == directory.fileID {
@@ -159,34 +194,22 @@ extension Filesystem {
       let parentName = FoundDirectoryName(
         linksVersion: looked.record.links.part.version,
         name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
-      let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
-      if self.holdsReadcap(caller, looked.record) {
-        // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
-        way.setCallerHoldsKey()
-        let rules = looked.record.attributes.part.rules
-        mayPass =
-          mayFollow
-          && (mayPass ? rules : rules.belowClosedDirectory).permits(needed, caller: caller)
-      } else if !self.permits(needed, looked.record, caller) {
-        if caller == .anonymous { throw .permissionDenied }
-        mayPass = false
-      }
-      let mayKnowNames = mayPass || way.callerHoldsKey
-      // A caller with a permission of its own for this directory may know the names in it.
-      let isLetIn = mayKnowNames || self.hasCallerSpecificPermission(needed, looked.record, caller)
-      if names.isEmpty { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
+      let (mayKnowNames, isLetIn) = try pass(looked.record, &mayPass)
+      if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
+      // The directory was delegated since the check above.
+      if way.position.willAscend, self.isServedElsewhere(looked.record) { return nil }
       // Credential files are stored where the directory itself is stored, so do not redirect for them.
-      if !names.isEmpty || !walk.entersLastEvenIfDelegated {
-        if links > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
+      if !isLast || !walk.entersLastEvenIfDelegated {
+        if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
           throw .permissionDenied
         }
         try await self.redirectIfServedElsewhere(
-          looked.record, at: way, then: [name] + names, asked: expectedTarget.isNamed ? path : nil,
+          looked.record, at: way, then: names, asked: expectedTarget.isNamed ? path : nil,
           needsMember: needsMember)
       }
       guard let entry = looked.entry else {
         if !mayKnowNames { throw .permissionDenied }
-        guard names.isEmpty else { throw .notFound }
+        guard isLast else { throw .notFound }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: nil, mayPassAllParents: mayPass,
           way: way.directories, path: try way.path(name),
@@ -197,13 +220,11 @@ extension Filesystem {
       let state = try await self.state(of: entry)
       let isCompromised = entry.isCompromised(in: looked.record.content.part.keyEpoch)
       switch entry.type {
-      case .directory where !names.isEmpty:
+      case .directory where !isLast:
         guard way.directories.count < TreePath.byteCountMax / 2 else { throw .loop }
         way.enter(state, entry, isCompromised: isCompromised, isReached: mayPass)
         step = (directory, entry)
-      case .symbolicLink where !names.isEmpty || walk.follow:
-        links += 1
-        guard links <= Self.symbolicLinksMax else { throw .loop }
+      case .symbolicLink where !isLast || walk.follow:
         if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
           return nil
         }
@@ -211,16 +232,9 @@ extension Filesystem {
           try await self.requireEntryRemoved(entry, from: directory)
           return nil
         }
-        let components = try way.expandedPath(following: target, then: names)
-        mayFollow = mayKnowNames
-        guard let rest = way.backtrackToward(components) else {
-          // Do not reveal the target of a link that lies in a directory closed to the caller.
-          throw mayKnowNames ? self.parentRedirection(upTo: try Self.path(components)) : .permissionDenied
-        }
-        names = rest
-        step = nil
+        try follow(target, mayKnowNames: mayKnowNames)
       default:
-        guard names.isEmpty else { throw mayKnowNames ? .notDirectory : .permissionDenied }
+        guard isLast else { throw mayKnowNames ? .notDirectory : .permissionDenied }
         if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
           return nil
         }

@@ -8,10 +8,8 @@ struct PathWalk: Sendable {
   private(set) var directories: [InodeState]
   /// Findings about each directory.
   private var findings: [DirectoryFindings]
-  /// The names from the domain's root to the last directory. Symbolic links are resolved.
-  private(set) var walkedComponents: [PathComponent]
+  private(set) var position: PathWalker
   private let homeDirectory: InodeState
-  private let home: [PathComponent]
   /// Whether the path may be longer than a `TreePath` normally allows.
   private let allowsLongPaths: Bool
 
@@ -27,14 +25,16 @@ struct PathWalk: Sendable {
   /// - Parameters:
   ///   - isReached: whether the caller may pass all directories above the home.
   ///   - isUnlimited: whether the path may be longer than a `TreePath` normally allows.
-  init(root: InodeState, home: TreePath, isReached: Bool, isUnlimited: Bool = false) {
+  init(_ path: TreePath, root: InodeState, home: TreePath, isReached: Bool, isUnlimited: Bool = false) {
     self.allowsLongPaths = isUnlimited
     self.findings = [DirectoryFindings(isReached: isReached)]
     self.homeDirectory = root
-    self.home = home.components
     self.directories = [root]
-    self.walkedComponents = self.home
+    self.position = PathWalker(path, from: home)
   }
+
+  /// The names from the domain's root to the last directory. Symbolic links are resolved.
+  var walkedComponents: [PathComponent] { self.position.directory }
 
   /// The current directory.
   var directory: InodeState { self.directories.last ?? self.homeDirectory }
@@ -54,48 +54,35 @@ struct PathWalk: Sendable {
   var firstCompromisedEntry: CompromisedEntry? {
     guard let index = self.findings.firstIndex(where: \.isCompromised), index > 0 else { return nil }
     return CompromisedEntry(
-      directory: self.directories[index - 1], name: self.walkedComponents[self.home.count + index - 1])
+      directory: self.directories[index - 1], name: Array(self.walkedComponents.suffix(self.position.depth))[index - 1])
   }
 
   /// - Parameter isReached: whether the caller may pass all directories so far.
   mutating func enter(_ directory: InodeState, _ entry: DirectoryEntry, isCompromised: Bool, isReached: Bool) {
-    let name = entry.name
     // The entry of a cut-off directory has no key, so the key of its parent does not open it.
     let isReadable = self.callerHoldsKey && entry.key != nil
     self.findings.append(DirectoryFindings(isCompromised: isCompromised, isReadable: isReadable, isReached: isReached))
     self.directories.append(directory)
-    self.walkedComponents.append(name)
+    self.position.enter()
   }
 
-  /// Goes back to the last directory that lies on `path`. Returns the names that remain to be looked up from there; nil
-  /// when the path lies outside the home.
-  mutating func backtrackToward(_ path: [PathComponent]) -> ArraySlice<PathComponent>? {
-    guard path.starts(with: self.home) else { return nil }
-    let common = zip(path, self.walkedComponents).prefix { $0 == $1 }.count
-    self.walkedComponents.removeLast(self.walkedComponents.count - common)
-    self.directories.removeLast(self.directories.count - 1 - (common - self.home.count))
-    self.findings.removeLast(self.findings.count - self.directories.count)
-    return path[common...]
-  }
-
-  /// The path to follow after a symbolic link in the last directory: the link's target and then `rest`.
+  /// Follows a symbolic link in the last directory or, without a target, the next "..".
   ///
-  /// ".." removes the preceding name of the target, even if that name is a symbolic link itself. The parent of the root
-  /// is the root.
-  func expandedPath(
-    following target: [UInt8], then rest: ArraySlice<PathComponent>
-  ) throws(FilesystemError) -> [PathComponent] {
-    var names = target.first == UInt8(ascii: "/") ? [] : self.walkedComponents
-    for part in target.split(separator: UInt8(ascii: "/")) {
-      if part.elementsEqual([UInt8(ascii: ".")]) { continue }
-      if part.elementsEqual([UInt8(ascii: "."), UInt8(ascii: ".")]) {
-        _ = names.popLast()
-        continue
+  /// - Returns: the path that this leads to, if it lies outside the home.
+  mutating func follow(_ target: [UInt8]?) throws(FilesystemError) -> [PathComponent]? {
+    do throws(PathWalker.Failure) {
+      if let target { try self.position.follow(target) } else { try self.position.ascend() }
+    } catch {
+      switch error {
+      case .outside(let path): return path
+      case .invalidName(let error): throw .invalidPath(error)
+      case .notDirectory: throw .notDirectory
+      case .loop: throw .loop
       }
-      do { names.append(try PathComponent(bytes: Array(part))) } catch { throw .invalidPath(error) }
     }
-    guard names.count + rest.count <= TreePath.byteCountMax / 2 else { throw .loop }
-    return names + rest
+    self.directories.removeLast(self.directories.count - 1 - self.position.depth)
+    self.findings.removeLast(self.findings.count - self.directories.count)
+    return nil
   }
 
   /// The path of the last directory, or of a name in it.

@@ -196,7 +196,7 @@ struct MoveTests {
       try await cluster.withClient { client in
         try await client.makeDirectory("/d/site/deep")
         try await client.makeSymbolicLink("/link", to: "/d/site/deep")
-        try await client.makeSymbolicLink("/relative", to: "x/../link/.")
+        try await client.makeSymbolicLink("/relative", to: "d/../link/.")
         for target in ["/link", "/relative", "/link/new", "/d/site/deep/new"] {
           let error = await #expect(throws: (any Error).self) { try await cluster.btrpc("mv", "/d", target) }
           #expect(error.map { "\($0)" }?.contains("into itself") == true, "\(target): \(String(describing: error))")

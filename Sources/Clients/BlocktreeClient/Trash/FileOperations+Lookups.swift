@@ -3,9 +3,6 @@
 internal import Trust
 
 extension FileOperations {
-  /// The most symbolic links in one path, as in the processes.
-  private static var symbolicLinksMax: Int { 40 }
-
   func parsedPath(_ text: String) throws -> TreePath { try TreePath(parsing: self.treePath(text)) }
 
   /// Describes a file; nil if it does not exist.
@@ -34,23 +31,11 @@ extension FileOperations {
   func followingLink(at path: TreePath) async throws -> TreePath {
     guard try await self.statIfVisible(path)?.type == .symbolicLink else { return path }
     // Start at the root, because ".." in a target refers to the real parent of the link.
-    var (resolved, names, linkCount) = (TreePath.root, path.components.map(\.description)[...], 0)
-    while let name = names.popFirst() {
-      if name == ".." { resolved = resolved.parent ?? .root }
-      if name == "." || name == ".." { continue }
-      let next = try resolved.child(name)
-      guard try await self.statIfVisible(next)?.type == .symbolicLink else {
-        resolved = next
-        continue
-      }
-      linkCount += 1
-      guard linkCount <= Self.symbolicLinksMax else {
-        throw BlocktreeError(code: .failedPrecondition, reason: .loop, message: "Too many symbolic links.")
-      }
-      let target = try await self.readSymbolicLink(next.description).utf8
-      if target.first == UInt8(ascii: "/") { resolved = .root }
-      names = (target.split(separator: UInt8(ascii: "/")).map { String(Substring($0)) } + Array(names))[...]
+    let way = try await path.walk(from: TreePath.root, at: .root, isDirectory: { _ in true }) { name, directory, _ in
+      let next = try directory.child(name.description)
+      guard try await self.statIfVisible(next)?.type == .symbolicLink else { return .file(next) }
+      return .link(target: Array(try await self.readSymbolicLink(next.description).utf8))
     }
-    return resolved
+    return way.last ?? path
   }
 }

@@ -142,32 +142,20 @@ struct CrossClusterMove: Sendable {
 
   // MARK: Directories within themselves
 
-  /// The maximum number of symbolic links to follow, as in the processes.
-  private static let symbolicLinksMax = 40
-
   /// The directories on a path, from the top, after its symbolic links were followed, across clusters. Leaves out
   /// directories that the caller may not see.
   private func ancestors(of path: RemotePath) async -> [FileInfo] {
-    var names = path.names.dropLast()
-    var way: [(name: String, info: FileInfo?)] = []
-    var linkCount = 0
-    while let name = names.popFirst() {
-      let place = "/" + (way.map(\.name) + [name]).joined(separator: "/")
+    guard let parent = try? TreePath(path.names.dropLast().map { try PathComponent($0) }) else { return [] }
+    var walker = PathWalker(parent, from: .root)
+    let way = try? await walker.run(from: FileInfo?.none, isDirectory: { _ in true }) { name, _, position in
+      let place = TreePath(found: position.directory + [name]).description
       let info = try? await self.client.stat(place, followsLink: false)
       guard info?.type == .symbolicLink, let target = try? await self.client.readSymbolicLink(place) else {
-        way.append((name, info))
-        continue
+        return .file(info)
       }
-      linkCount += 1
-      if linkCount > Self.symbolicLinksMax { break }
-      var all = target.utf8.first == UInt8(ascii: "/") ? [] : way.map(\.name)
-      for part in RemotePath.names(in: target) where part != "." {
-        if part == ".." { _ = all.popLast() } else { all.append(part) }
-      }
-      way = []
-      names = (all + names)[...]
+      return .link(target: Array(target.utf8))
     }
-    return way.compactMap(\.info)
+    return way?.compactMap(\.self) ?? []
   }
 
   private static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {

@@ -44,7 +44,6 @@ package final class BackupTree: Sendable {
   let state = Mutex(State())
   private let verifier: RecordVerifier
 
-  private static let symbolicLinksMax = 40
   private static let cachedRecordCountMax = 16_384
   private static let cachedNameCountMax = 1 << 17
   /// The names of larger directories are not cached. Each search reads a part of the directory again.
@@ -140,14 +139,8 @@ package final class BackupTree: Sendable {
   ///
   /// - Parameter start: a file or directory at or above the path.
   func find(_ path: TreePath, from start: FoundFile, followsLink: Bool) async throws -> FoundFile {
-    /// The file or directory at the current path, after all directories from the start down to it.
-    var chain = [start]
-    var components = start.path.components
-    var names = path.components[components.count...]
-    var linkCount = 0
-    while let name = names.popFirst() {
-      let directory = chain[chain.count - 1]
-      guard directory.type == .directory else { throw Self.error(.notDirectory, "This is not a directory.", path) }
+    let chain = try await path.walk(from: start, at: start.path, isDirectory: { $0.type == .directory }) {
+      name, directory, position in
       guard let entry = try await self.entry(name, in: directory) else {
         let backup = try self.storage(of: directory.file.generation).backup
         throw BlocktreeError(
@@ -155,24 +148,10 @@ package final class BackupTree: Sendable {
           metadata: ["path": "\(path)", "backup": backup.id])
       }
       let found = try await self.found(entry, in: directory)
-      guard found.type == .symbolicLink, followsLink || !names.isEmpty else {
-        chain.append(found)
-        components.append(name)
-        continue
-      }
-      linkCount += 1
-      guard linkCount <= Self.symbolicLinksMax else { throw Self.error(.loop, "Too many symbolic links.", path) }
-      let all = try SealedPathWalk.resolveLink(try await self.target(of: found), from: components) + names
-      guard all.starts(with: start.path.components) else {
-        throw Self.error(
-          .noKey, "the symbolic link \(found.path) leads out of \(start.path), the directory whose key you have", path)
-      }
-      let common = zip(all, components).prefix { $0 == $1 }.count
-      chain.removeLast(components.count - common)
-      components.removeLast(components.count - common)
-      names = all[common...]
+      guard found.type == .symbolicLink, followsLink || !position.isAtLastName else { return .file(found) }
+      return .link(target: try await self.target(of: found))
     }
-    return chain[chain.count - 1]
+    return chain.last ?? start
   }
 
   private func found(_ entry: Inodes.DirectoryEntry, in directory: FoundFile) async throws -> FoundFile {
