@@ -52,14 +52,5 @@ package enum InjectedServiceFault: String, CaseIterable, Hashable, Sendable {
   /// A caller that may write a file can change its mode, group and access list without owning it.
   case letWritersChangeModes
 
-  #if INJECTED_FAULTS
-    private static let name = getenv("BLOCKTREE_INJECTED_FAULT").map { String(cString: $0) }
-    private static let enabled = Self.name.flatMap { Self(rawValue: $0) }
-
-    package var isEnabled: Bool { Self.enabled == self }
-    static var inConsensus: InjectedFault? { Self.name.flatMap { InjectedFault(rawValue: $0) } }
-  #else
-    package var isEnabled: Bool { false }
-    static var inConsensus: InjectedFault? { nil }
-  #endif
+  package var isEnabled: Bool { false }
 }

@@ -7,7 +7,7 @@ extension Replica {
     guard self.role == .leader else { return }
     guard let index = self.quorumIndex, index > self.commit else { return }
     // 3.6.2, figure 3.7: an entry of an earlier term commits only together with one of the present term.
-    guard self.log.term(at: index) == self.term || self.injectedFault == .commitOlderTerm else { return }
+    guard self.log.term(at: index) == self.term else { return }
     self.advanceCommit(to: index)
     self.continueMembershipChange(into: &effects)
   }
@@ -27,15 +27,11 @@ extension Replica {
   /// The last entry that is durable on a majority. This member counts like any other (10.2.1). So entries may be
   /// committed that it has only in memory.
   private var quorumIndex: LogIndex? {
-    let own = self.injectedFault == .leaderCountsUnpersisted ? self.log.lastIndex : self.writeTracker.persisted
+    let own = self.writeTracker.persisted
     let match = { (member: MemberID) -> LogIndex in
       member == self.id ? own : self.peer(member)?.match ?? .zero
     }
-    if self.injectedFault == .removedLeaderCountsItself, !self.membership.voters.contains(self.id) {
-      let voters = self.membership.voters
-      return (voters.map(match) + [own]).sorted(by: >)[voters.count / 2]
-    }
-    return self.quorumMembership.valueReachedByQuorum(match)
+    return self.membership.valueReachedByQuorum(match)
   }
 
   /// Lets the driver apply entries that are committed and durable on this member. Later ones must wait, even if a

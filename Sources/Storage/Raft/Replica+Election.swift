@@ -21,14 +21,12 @@ extension Replica {
   /// these may be many, because few entries are known to be committed.
   var mayCampaign: Bool {
     guard self.isWritable, !self.isStorageStalled, self.firstForgotten == nil else { return false }
-    if self.injectedFault == .removedNeverCampaigns { return self.membership.isVoter(self.id) }
     return self.log.mayBeVoter(self.id, from: self.commit)
   }
 
   /// Whether this member still supports the leader that it last heard from. It then helps no other member to become
   /// leader (4.2.3, 6.4.1). Leases depend on this.
   private var supportsLeader: Bool {
-    if self.injectedFault == .ignoreStickiness { return false }
     // A leader steps down by itself when it no longer hears from a majority: see `handleLeaderDeadlines`.
     if self.role == .leader { return true }
     return self.leaderSupportEnd > self.now
@@ -40,11 +38,7 @@ extension Replica {
       self.leadershipInstability.recordLeaderLoss(at: self.now, self.timing)
     }
     guard self.mayCampaign else { return self.becomeFollower(in: self.term, leader: nil, into: &effects) }
-    if self.injectedFault == .campaignWithoutPreVote {
-      self.campaign(isTransfer: false, into: &effects)
-    } else {
-      self.askForPreVotes(into: &effects)
-    }
+    self.askForPreVotes(into: &effects)
   }
 
   private mutating func askForPreVotes(into effects: inout [Effect]) {
@@ -86,10 +80,8 @@ extension Replica {
     term: Term, last: LogPosition, from sender: MemberID, into effects: inout [Effect]
   ) {
     // Grant the pre-vote only if the sender could win its next term, and its log is up to date.
-    let isLater = term >= self.term || self.injectedFault == .preVoteWithoutTermCheck
-    let isUpToDate =
-      self.isUpToDate(last) || self.injectedFault == .preVoteWithoutLogCheck
-      || self.injectedFault == .voteWithoutLogCheck
+    let isLater = term >= self.term
+    let isUpToDate = self.isUpToDate(last)
     let granted = isLater && isUpToDate && !self.supportsLeader
     self.send(.preVoteReply(for: term.next, granted: granted), to: sender, into: &effects)
   }
@@ -104,10 +96,8 @@ extension Replica {
       self.becomeFollower(in: term, leader: nil, into: &effects)
     }
     // 3.4: one vote in each term. 3.6.1: only for a log that has everything that may be committed.
-    let isFree =
-      self.hardState.vote == sender || self.hardState.vote == nil && self.leader == nil
-      || self.injectedFault == .voteTwice && self.role != .leader
-    let isUpToDate = self.isUpToDate(last) || self.injectedFault == .voteWithoutLogCheck
+    let isFree = self.hardState.vote == sender || self.hardState.vote == nil && self.leader == nil
+    let isUpToDate = self.isUpToDate(last)
     guard isFree, isUpToDate else {
       return self.send(.voteReply(granted: false), to: sender, into: &effects)
     }
@@ -134,7 +124,7 @@ extension Replica {
   }
 
   private mutating func countPreVotes(into effects: inout [Effect]) {
-    if self.quorumMembership.hasQuorum({ self.votes.contains($0) }) {
+    if self.membership.hasQuorum({ self.votes.contains($0) }) {
       self.campaign(isTransfer: false, into: &effects)
     }
   }
@@ -143,7 +133,7 @@ extension Replica {
   mutating func countVotes(into effects: inout [Effect]) {
     guard self.role == .candidate else { return }
     if self.writeTracker.pendingHardStateWrite == nil, !self.votes.contains(self.id) { self.votes.append(self.id) }
-    if self.quorumMembership.hasQuorum({ self.votes.contains($0) }) { self.becomeLeader(into: &effects) }
+    if self.membership.hasQuorum({ self.votes.contains($0) }) { self.becomeLeader(into: &effects) }
   }
 
   // MARK: - Changing roles

@@ -27,8 +27,7 @@ extension Replica {
 
   private var leaderSupportDuration: UInt64 {
     let promise = self.timing.electionTimeoutMin
-    let isBound = self.isBoundByLeaderLease && self.injectedFault != .endOverridesLease
-    guard self.leaderProcessSeemsEnded, !isBound else { return promise }
+    guard self.leaderProcessSeemsEnded, !self.isBoundByLeaderLease else { return promise }
     return min(promise, self.timing.heartbeatInterval * Self.missedHeartbeatsConfirmingLeaderEnd)
   }
 

@@ -15,7 +15,7 @@ extension Replica {
 
     // 6.2: a leader that does not hear from a majority steps down, so that clients turn to another member. From then
     // on, it can also vote for others.
-    let heard = self.quorumMembership.valueReachedByQuorum { member in
+    let heard = self.membership.valueReachedByQuorum { member in
       member == self.id ? self.now : self.peer(member)?.lastHeard ?? .zero
     }
     if let heard, heard.advanced(by: self.extendedTimeout(self.timing.electionTimeoutMax)) <= self.now {
@@ -82,7 +82,7 @@ extension Replica {
   ///
   /// - Parameter pause: how much later than usual its next heartbeat comes, if the message says so.
   mutating func recordLeaderContact(_ sender: MemberID, pause: UInt64? = nil, into effects: inout [Effect]) -> Bool {
-    if self.role == .leader || (self.leader != nil && self.leader != sender && self.injectedFault != .acceptOlderTerm) {
+    if self.role == .leader || (self.leader != nil && self.leader != sender) {
       self.violated(.secondLeader, by: sender, into: &effects)
       return false
     }
@@ -149,7 +149,7 @@ extension Replica {
 
   /// The last round that a majority has answered, or would have answered with `count` more replies.
   private func roundAnsweredByQuorum(lacking count: Int = 0) -> HeartbeatRound {
-    let answered = self.quorumMembership.valueReachedByQuorum(lacking: count) { member in
+    let answered = self.membership.valueReachedByQuorum(lacking: count) { member in
       member == self.id ? self.heartbeatRounds.last : self.peer(member)?.acknowledgedRound ?? .zero
     }
     return answered ?? .zero

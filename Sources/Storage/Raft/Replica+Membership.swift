@@ -2,16 +2,6 @@
 
 // Changes of the membership by joint consensus: dissertation, 4.3; learners, 4.2.1.
 extension Replica {
-  /// The membership whose majorities decide.
-  var quorumMembership: Membership {
-    let membership = self.membership
-    switch self.injectedFault {
-    case .singleQuorumInJoint: return membership.finalMembership ?? membership
-    case .learnerCountsAsVoter: return Membership(voters: membership.members) ?? membership
-    default: return membership
-    }
-  }
-
   mutating func changeMembership(
     _ id: ProposalID, to target: Membership, expecting expected: LogIndex, into effects: inout [Effect]
   ) {
@@ -25,9 +15,6 @@ extension Replica {
     }
     self.appendMembership(step, into: &effects)
     effects.append(.accepted(id, at: self.log.last))
-    if self.injectedFault == .leaveJointBeforeCommit, step.isJoint, let left = step.finalMembership {
-      self.appendMembership(left, into: &effects)
-    }
   }
 
   private func rejection(of target: Membership, expecting expected: LogIndex) -> ProposalRejection? {
@@ -36,7 +23,7 @@ extension Replica {
     // Allow one change at a time (4.3), and none before the leader's own entry is committed: it might build on an
     // unfinished change of the former leader.
     let isPending = current.index > self.commit || self.commit < self.termStartIndex || current.membership.isJoint
-    if isPending, self.injectedFault != .changesOverlap { return .membershipPending }
+    if isPending { return .membershipPending }
     return current.index == expected && !target.isJoint ? nil : .membershipConflict(current: current.index)
   }
 

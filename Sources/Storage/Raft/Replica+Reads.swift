@@ -58,15 +58,13 @@ extension Replica {
     self.recordRequest()
     let read = PendingRead(reader: reader, index: self.commit)
     // 6.4, step 1: a leader does not know what is committed before it has committed an entry of its own term.
-    let knowsCommit = self.commit >= self.termStartIndex || self.injectedFault == .readBeforeTermCommit
-    if knowsCommit, self.formsMajority(with: read.asker) || self.holdsLease || self.injectedFault == .readWithoutQuorum
-    {
+    let knowsCommit = self.commit >= self.termStartIndex
+    if knowsCommit, self.formsMajority(with: read.asker) || self.holdsLease {
       self.complete(read, into: &effects)
     } else if self.reads.count >= self.configuration.pendingReadsMax {
       self.fail(reader, .tooManyReads, into: &effects)
     } else {
       self.reads.append(read)
-      if self.injectedFault == .readBeforeTermCommit { self.termStartIndex = .zero }
     }
   }
 
@@ -102,7 +100,7 @@ extension Replica {
   /// later times. So it counts only for the reads that it was sent for, is not a heartbeat reply, and does not extend a
   /// lease. Learners belong to no majority, so their questions do not count.
   private func formsMajority(with asker: MemberID? = nil) -> Bool {
-    self.quorumMembership.hasQuorum { $0 == self.id || $0 == asker }
+    self.membership.hasQuorum { $0 == self.id || $0 == asker }
   }
 
   mutating func receiveReadRequest(_ nonce: ReadNonce, from sender: MemberID, into effects: inout [Effect]) {
@@ -110,10 +108,6 @@ extension Replica {
       return self.send(.readReply(nonce, index: nil), to: sender, into: &effects)
     }
     self.peers[number].lastHeard = self.now
-    if self.injectedFault == .questionAnswersHeartbeat {
-      self.peers[number].acknowledged(self.heartbeatRounds.last)
-      self.confirmHeartbeatRounds(into: &effects)
-    }
     self.serveOrQueueRead(.remote(sender, nonce), into: &effects)
   }
 
@@ -164,7 +158,7 @@ extension Replica {
   private func isConfirmed(_ read: PendingRead, almost: HeartbeatRound) -> Bool {
     if read.round <= self.heartbeatRounds.confirmed { return true }
     guard read.round <= almost, let asker = read.asker, let peer = self.peer(asker) else { return false }
-    return peer.acknowledgedRound < read.round && self.quorumMembership.voters.contains(asker)
+    return peer.acknowledgedRound < read.round && self.membership.voters.contains(asker)
   }
 
   private mutating func complete(_ read: PendingRead, into effects: inout [Effect]) {

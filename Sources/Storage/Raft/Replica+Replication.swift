@@ -39,7 +39,6 @@ extension Replica {
     self.log.append(header)
     self.uncommittedBytes += header.byteCount
     self.recordRequest()
-    if self.injectedFault == .leaderCountsUnpersisted { self.advanceCommit(into: &effects) }
   }
 
   /// Sends each member the entries that it has not been sent yet, as far as its window allows.
@@ -147,7 +146,7 @@ extension Replica {
       }
       rest = rest.dropFirst(known)
       previous = self.log.compactedThrough
-    } else if self.log.term(at: previous.index) != previous.term, !self.ignoresMismatchForTest(at: previous.index) {
+    } else if self.log.term(at: previous.index) != previous.term {
       if previous.index <= self.commit {
         return self.violated(.committedEntryContradicted, by: sender, into: &effects)
       }
@@ -165,12 +164,7 @@ extension Replica {
     // wait for the next heartbeat. Commit only entries that match the leader's log: later ones may be from another
     // leader (figure 3.1).
     let commit = max(commit, self.commitFromReadReplies)
-    self.advanceCommit(
-      to: min(commit, self.injectedFault == .commitBeyondMatch ? self.log.lastIndex : self.matchesLeaderThrough))
-  }
-
-  private func ignoresMismatchForTest(at index: LogIndex) -> Bool {
-    self.injectedFault == .appendWithoutPreviousCheck && index <= self.log.lastIndex
+    self.advanceCommit(to: min(commit, self.matchesLeaderThrough))
   }
 
   private func malformedAppendViolation(after: LogPosition, entries: [EntryHeader], commit: LogIndex) -> Violation.Kind?
@@ -196,7 +190,7 @@ extension Replica {
     for entry in entries {
       index = index.next
       if let term = self.log.term(at: index) {
-        if term == entry.term || self.injectedFault == .keepConflictingSuffix { continue }
+        if term == entry.term { continue }
         guard index > self.commit else { return false }
         self.truncateLog(from: index)
       }
@@ -206,9 +200,7 @@ extension Replica {
   }
 
   private mutating func truncateLog(from index: LogIndex) {
-    let kept = self.injectedFault == .membershipKeptOnTruncation ? self.log.membership : nil
     self.log.truncate(from: index)
-    if let kept, kept.index >= index { self.log.rebaseMemberships(on: kept) }
     self.writeTracker.truncated(from: index)
     self.matchesLeaderThrough = min(self.matchesLeaderThrough, index.previous)
   }
@@ -218,12 +210,8 @@ extension Replica {
   mutating func acknowledgeDurableEntries(into effects: inout [Effect]) {
     guard self.owesAcknowledgement, self.role == .follower, let leader = self.leader else { return }
     // Do not reply yet: the reply would wait until the term is durable, and by then a new one can acknowledge more.
-    guard self.writeTracker.pendingHardStateWrite == nil || self.injectedFault == .acknowledgeBeforePersisted else {
-      return
-    }
-    let durable =
-      self.injectedFault == .acknowledgeBeforePersisted
-      ? self.matchesLeaderThrough : min(self.matchesLeaderThrough, self.writeTracker.persisted)
+    guard self.writeTracker.pendingHardStateWrite == nil else { return }
+    let durable = min(self.matchesLeaderThrough, self.writeTracker.persisted)
     guard durable >= self.matchesLeaderThrough || durable > self.acknowledgedThrough else { return }
     self.acknowledgedThrough = durable
     self.owesAcknowledgement = durable < self.matchesLeaderThrough

@@ -38,12 +38,8 @@ extension Replica {
       return self.violated(.snapshotOutOfPlace, by: nil, into: &effects)
     }
 
-    let record = LogHeaders.MembershipRecord(
-      index: metadata.membershipIndex,
-      membership: self.injectedFault == .snapshotForgetsMembership ? self.membership : metadata.membership)
-    if self.log.term(at: position.index) == position.term || self.injectedFault == .snapshotKeepsConflictingSuffix,
-      self.log.lastIndex >= position.index
-    {
+    let record = LogHeaders.MembershipRecord(index: metadata.membershipIndex, membership: metadata.membership)
+    if self.log.term(at: position.index) == position.term {
       // Figure 5.3: entries after the snapshot's last one are kept.
       self.advanceCommit(to: position.index)
       self.log.compact(through: position.index)

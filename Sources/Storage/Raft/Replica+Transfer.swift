@@ -26,7 +26,7 @@ extension Replica {
   /// members that can write are no majority: a successor could not commit its first entry, and reads would end.
   mutating func beginTransferIfSuccessorExists(into effects: inout [Effect]) {
     guard self.role == .leader, self.transfer == nil, let successor = self.bestSuccessor,
-      self.quorumMembership.hasQuorum({ member in
+      self.membership.hasQuorum({ member in
         self.peer(member).map { $0.hasWritableDisk && self.wasHeardRecently($0) } ?? false
       })
     else { return }
@@ -45,7 +45,7 @@ extension Replica {
   private mutating func sendTimeoutNow(to member: MemberID, into effects: inout [Effect]) {
     // The order may arrive late, and releases every member from supporting this leader. So the leader has no lease for
     // the rest of the term, even after an aborted transfer.
-    if self.injectedFault != .leaseKeptAcrossTransfer { self.leaseIsForfeited = true }
+    self.leaseIsForfeited = true
     self.send(.timeoutNow, to: member, into: &effects)
   }
 
@@ -76,14 +76,13 @@ extension Replica {
   /// refuse these entries can elect a leader without them, which replaces them. A member that has no room for the
   /// snapshot that it needs takes no entries either, but it votes.
   var successorIfBlockedByFullDisks: MemberID? {
-    guard self.injectedFault != .blockedLeaderStays else { return nil }
     let isBlocking = { (peer: ReplicationProgress) in
       peer.hasRefusedNextEntry(for: self.timing.electionTimeoutMax)
     }
     let lacksEntries = { (peer: ReplicationProgress) in
       isBlocking(peer) || peer.isRefusingSnapshots && self.wasHeardRecently(peer)
     }
-    guard self.quorumMembership.hasQuorum({ self.peer($0).map(lacksEntries) ?? false }) else { return nil }
+    guard self.membership.hasQuorum({ self.peer($0).map(lacksEntries) ?? false }) else { return nil }
     return self.bestSuccessor(where: isBlocking)
   }
 

@@ -95,7 +95,6 @@ public struct Replica: Sendable {
 
   var id: MemberID { self.configuration.member }
   var term: Term { self.hardState.term }
-  var injectedFault: InjectedFault? { self.configuration.injectedFault }
   /// The membership from the newest entry that has one, committed or not.
   public var membership: Membership { self.log.membership.membership }
 
@@ -126,8 +125,6 @@ public struct Replica: Sendable {
       self.hardState = HardState(term: restored.log.compactedThrough.term, vote: nil)
       self.writeTracker.hardStateChanged()
     }
-    if self.injectedFault == .forgetVote { self.hardState.vote = nil }
-    if self.injectedFault == .restartWithoutGrace { self.lastHeardFromLeader = .zero }
     self.resetElectionDeadline()
     if self.membership.voters == [self.id], !self.membership.isJoint { self.electionDeadline = now }
     self.wakeAt = .zero
@@ -159,7 +156,7 @@ public struct Replica: Sendable {
     case .ended(let member): self.hastenElectionIfLeaderEnded(member)
     }
     self.reportLeadershipAndMembership(into: &effects)
-    assert(self.injectedFault != nil || self.brokenInvariant == nil, self.brokenInvariant ?? "")
+    assert(self.brokenInvariant == nil, self.brokenInvariant ?? "")
   }
 
   /// Ends a batch of steps: adds the resulting write and messages to `effects`, and sets ``wakeAt``.
@@ -174,7 +171,7 @@ public struct Replica: Sendable {
     self.requestApplyOfDurableCommits(into: &effects)
     self.reportLeadershipAndMembership(into: &effects)
     self.setWakeAt()
-    assert(self.injectedFault != nil || self.brokenInvariant == nil, self.brokenInvariant ?? "")
+    assert(self.brokenInvariant == nil, self.brokenInvariant ?? "")
   }
 
   /// One step and a flush, for tests and for drivers that need no batching.
@@ -234,11 +231,8 @@ public struct Replica: Sendable {
     if message.term > self.term {
       self.becomeFollower(in: message.term, leader: nil, into: &effects)
     } else if message.term < self.term {
-      let isAccepted = self.injectedFault == .acceptOlderTerm && message.body.isSentOnlyByLeader && self.role != .leader
-      if !isAccepted {
-        if message.body.isSentOnlyByLeader { self.send(.termNotice, to: sender, into: &effects) }
-        return
-      }
+      if message.body.isSentOnlyByLeader { self.send(.termNotice, to: sender, into: &effects) }
+      return
     }
 
     switch message.body {
@@ -264,7 +258,7 @@ public struct Replica: Sendable {
   mutating func send(_ body: Message.Body, to member: MemberID, into effects: inout [Effect]) {
     let message = Message(
       incarnation: self.configuration.incarnation, term: self.term, body: body, pause: self.announcedPause(for: body))
-    if let awaitedWrite = self.writeTracker.pendingHardStateWrite, self.injectedFault != .voteBeforePersisted {
+    if let awaitedWrite = self.writeTracker.pendingHardStateWrite {
       // A disk that does not answer must not fill the memory. Messages may be lost in any case.
       if self.sendsAwaitingWrite.count >= DeferredMessage.countMax { self.sendsAwaitingWrite.removeFirst() }
       self.sendsAwaitingWrite.append(DeferredMessage(awaitedWrite: awaitedWrite, recipient: member, message: message))

@@ -34,9 +34,6 @@ public struct ReplicaConfiguration: Hashable, Sendable {
   /// The most reads that may wait for confirmation.
   public var pendingReadsMax = 1 << 16
 
-  /// A deliberate fault for tests: see `InjectedFault`.
-  package var injectedFault: InjectedFault?
-
   public init(member: MemberID, incarnation: GroupIncarnation, seed: UInt64) {
     self.member = member
     self.incarnation = incarnation
@@ -83,9 +80,6 @@ struct TimingInNanoseconds: Hashable, Sendable {
     self.electionTimeoutMin = max(1, configuration.electionTimeout.lowerBound.clampedNanoseconds)
     self.electionTimeoutMax = max(self.electionTimeoutMin, configuration.electionTimeout.upperBound.clampedNanoseconds)
     self.storageStallLimit = max(1, configuration.storageStallLimit.clampedNanoseconds)
-    self.leaseDuration =
-      configuration.injectedFault == .leaseWithoutDriftBound
-      ? self.electionTimeoutMin
-      : configuration.clockDriftBound?.leaseDuration(of: self.electionTimeoutMin) ?? 0
+    self.leaseDuration = configuration.clockDriftBound?.leaseDuration(of: self.electionTimeoutMin) ?? 0
   }
 }

@@ -83,7 +83,4 @@ struct ModelTests {
     changed[20] ^= 1
     #expect(FileRecord.values(in: changed) == nil)
   }
-
-  @Test("Each fault on purpose has a name of its own")
-  func defects() { #expect(Set(DefectNames.all).count == DefectNames.all.count) }
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Raft
+import Raft
 
 extension Scenario {
-  /// The scenario that reveals this mutation soonest.
+  /// The scenario that reveals this mutation soonest. Its core is correct until the caller sets ``mutation``.
   package static func aimed(at mutation: InjectedFault) -> Scenario {
     var scenario = Scenario(name: mutation.rawValue)
     scenario.voters = 5
@@ -157,7 +157,6 @@ extension Scenario {
       scenario.thinkTime = 30_000_000
       scenario.readPart = 0.1
     }
-    scenario.mutation = mutation
     return scenario
   }
 }

@@ -81,6 +81,7 @@ package struct Scenario: Sendable {
   package var applyDelay: ClosedRange<UInt64> = 0...0
   /// Whether to choose only faults that the first leader must survive as leader.
   package var leaderMustStay = false
+  /// Breaks the core, but only with `Defects/Raft.patch`.
   package var mutation: InjectedFault?
 
   package init(name: String) { self.name = name }

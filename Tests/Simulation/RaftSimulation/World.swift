@@ -126,7 +126,6 @@ package struct World {
     configuration.bytesPerAppendMax = 400
     configuration.appendsInFlightMax = 4
     configuration.uncommittedEntriesMax = 200
-    configuration.injectedFault = self.scenario.mutation
     do throws(RestoreError) {
       let now = self.nodes[number].clock.local(self.time)
       let replica = try Replica(configuration, restoring: self.nodes[number].disk.state, at: now)

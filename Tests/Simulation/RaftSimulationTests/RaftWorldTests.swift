@@ -17,6 +17,11 @@ struct RaftWorldTests {
     if seeds.count > 2 { #expect(coverage.missing == []) }
   }
 
+  @Test("The core passes the scenario that is aimed at each deliberate bug", arguments: InjectedFault.allCases)
+  func aimed(at mutation: InjectedFault) async {
+    for seed in Seeds.first(1) { await run(.aimed(at: mutation), seed: seed, " --aimed \(mutation.rawValue)") }
+  }
+
   @Test("The same seed gives the same run")
   func deterministic() async {
     @Sendable func story() -> [String] {
@@ -37,9 +42,7 @@ struct RaftWorldTests {
   func leaderStays() async {
     for mutation in [InjectedFault.campaignWithoutPreVote, .ignoreStickiness] {
       for seed in Seeds.first(5) {
-        var scenario = Scenario.aimed(at: mutation)
-        scenario.mutation = nil
-        await run(scenario, seed: seed, " --aimed \(mutation.rawValue)")
+        await run(.aimed(at: mutation), seed: seed, " --aimed \(mutation.rawValue)")
       }
     }
   }
@@ -124,7 +127,6 @@ struct ClockTests {
   private func firstFailure(bound: UInt64) async -> Failure? {
     for seed in Seeds.first(6) {
       var scenario = Scenario.aimed(at: .leaseWithoutDriftBound)
-      scenario.mutation = nil
       scenario.lease = ClockDriftBound(perThousand: bound)
       if let failure = await outcome(of: scenario, seed: seed).failure { return failure }
     }
@@ -136,45 +138,5 @@ struct ClockTests {
     // The clocks of this world drift by 300 in a thousand.
     #expect(await self.firstFailure(bound: 300) == nil)
     #expect(await self.firstFailure(bound: 5)?.rule == .recency)
-  }
-}
-
-@Suite("Deliberately broken Raft cores", .serialized)
-struct InjectedFaultTests {
-  /// Seeds to try until a mutation must be found. Most are found in the first few.
-  private static let seedsMax = 60
-  /// Seeds to try first: they found these mutations when the test was written.
-  private static let knownSeeds: [InjectedFault: UInt64] = [
-    .changesOverlap: 11, .leaveJointBeforeCommit: 18, .commitOlderTerm: 18,
-  ]
-
-  @Test("A few seeds find each mutation, and the correct core passes them", arguments: InjectedFault.allCases)
-  func found(_ mutation: InjectedFault) async {
-    var failure: Failure?
-    let known = Self.knownSeeds[mutation].map { [$0] } ?? []
-    for seed in known + Seeds.first(Self.seedsMax) where failure == nil {
-      var scenario = Scenario.aimed(at: mutation)
-      failure = await outcome(of: scenario, seed: seed).failure
-      guard failure != nil else { continue }
-      scenario.mutation = nil
-      await run(scenario, seed: seed, " --aimed \(mutation.rawValue)")
-    }
-    #expect(failure != nil, "Nothing showed that the core is broken: \(mutation.rawValue)")
-  }
-
-  @Test(
-    "The clients' history alone reveals broken reads",
-    arguments: [
-      InjectedFault.readWithoutQuorum, .readBeforeTermCommit, .questionAnswersHeartbeat, .leaseWithoutDriftBound,
-      .leaseKeptAcrossTransfer,
-    ])
-  func foundByHistory(_ mutation: InjectedFault) async {
-    var rules: Set<Failure.Rule> = []
-    for seed in Seeds.first(Self.seedsMax) where rules.isEmpty {
-      var scenario = Scenario.aimed(at: mutation)
-      scenario.judgesRecency = false
-      if let failure = await outcome(of: scenario, seed: seed).failure { rules.insert(failure.rule) }
-    }
-    #expect(rules == [.linearizability])
   }
 }

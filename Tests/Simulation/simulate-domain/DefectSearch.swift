@@ -17,6 +17,9 @@ struct DefectSearch {
   ///
   /// - Returns: whether all bugs were detected.
   func run() throws -> Bool {
+    guard Set(DefectNames.all).count == DefectNames.all.count else {
+      throw SimulationError("two deliberate bugs have the same name; rename one")
+    }
     var lines: [String] = []
     var missedCount = 0
     for name in DefectNames.all {

@@ -2,7 +2,6 @@
 
 import DomainSimulation
 import Glibc
-import Raft
 
 /// Command-line options.
 struct Options {
@@ -47,6 +46,9 @@ struct Options {
       case "--from": self.firstSeed = try Self.number(option, rest.popFirst())
       case "--operations": self.operationCount = try Self.number(option, rest.popFirst())
       case "--jobs": self.jobCount = Int(try Self.number(option, rest.popFirst()))
+      case "--defect" where DefectNames.all.isEmpty, "--defects" where DefectNames.all.isEmpty:
+        throw SimulationError(
+          "this build has no deliberate bugs; run 'make simulate-defects', which builds them into .build/defects")
       case "--defect": self.defect = try Self.defect(option, rest.popFirst())
       case "--defects": self.searchesDefects = true
       case "--btnode": self.program = try Self.value(option, rest.popFirst())
@@ -55,12 +57,6 @@ struct Options {
       default: throw SimulationError("unknown option \(option); see --help")
       }
     }
-    #if !INJECTED_FAULTS
-      if self.defect != nil || self.searchesDefects {
-        throw SimulationError(
-          "this build has no deliberate bugs; run 'make simulate-defects', which builds them into .build/defects")
-      }
-    #endif
   }
 
   private static func value(_ option: String, _ value: String?) throws -> String {
@@ -70,8 +66,7 @@ struct Options {
 
   private static func defect(_ option: String, _ value: String?) throws -> String {
     let name = try self.value(option, value)
-    // Faults of the consensus alone are accepted, too.
-    guard DefectNames.all.contains(name) || InjectedFault(rawValue: name) != nil else {
+    guard DefectNames.all.contains(name) else {
       throw SimulationError("\(name) is not a known fault; choose one of \(DefectNames.all.joined(separator: ", "))")
     }
     return name

@@ -15,7 +15,7 @@ struct SimulateDomain {
                     --first                        ends at the first failure
                     --trace                        prints everything that happens
                     --jobs COUNT                   how many worlds run at once (1)
-                    --defect NAME                  enables a deliberate bug: see InjectedServiceFault
+                    --defect NAME                  enables a deliberate bug: see Tests/Simulation/Defects
                     --defects                      tests that worlds detect each of these bugs
                                                    (both only in the build of 'make simulate-defects')
                     --btnode PATH                  the program of the processes (next to this one)

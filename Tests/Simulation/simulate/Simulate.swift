@@ -18,12 +18,10 @@ struct Simulate {
   let options: Options
 
   private func scenario(seed: UInt64) -> Scenario {
-    if let mutation = self.options["--mutation"].flatMap({ InjectedFault(rawValue: $0) }) {
-      return .aimed(at: mutation)
-    }
-    let aimed = self.options["--aimed"].flatMap { InjectedFault(rawValue: $0) }
+    let mutation = self.options["--mutation"].flatMap { InjectedFault(rawValue: $0) }
+    let aimed = mutation ?? self.options["--aimed"].flatMap { InjectedFault(rawValue: $0) }
     var scenario = aimed.map { Scenario.aimed(at: $0) } ?? .random(seed: seed)
-    scenario.mutation = nil
+    scenario.mutation = mutation
     return scenario
   }
 
@@ -35,8 +33,14 @@ struct Simulate {
 
   /// Returns the number of failures.
   func run() -> Int {
+    if !MutationSearch.isCorePatched, self.options.has("--mutations") || self.options.has("--mutation") {
+      print("this build has no deliberate bugs; run 'make simulate-raft-defects', which builds .build/defects/simulate")
+      return 1
+    }
     if self.options.has("--mutations") {
-      return self.runMutations(atMost: self.options.integer("--seeds") ?? 100)
+      let search = MutationSearch(seedsMax: self.options.integer("--seeds") ?? 100)
+      let chosen = InjectedFault.allCases.filter { self.options["--mutations"] ?? $0.rawValue == $0.rawValue }
+      return chosen.count { !search.detects($0) }
     }
     if let seed = self.options.integer("--seed") { return self.run(seeds: seed...seed) }
     let first = self.options.integer("--from") ?? 1
@@ -58,30 +62,6 @@ struct Simulate {
       coverage = coverage + world.coverage
     }
     print("\(seeds.count) seeds, \(failures) failures, \(steps) steps\n\(coverage)")
-    return failures
-  }
-
-  /// Returns the number of mutations that were not found, plus those reported for a correct core.
-  private func runMutations(atMost count: UInt64) -> Int {
-    var failures = 0
-    for mutation in InjectedFault.allCases where self.options["--mutations"] ?? mutation.rawValue == mutation.rawValue {
-      var found: (UInt64, Failure)?
-      var seed: UInt64 = 0
-      while found == nil, seed < count {
-        seed += 1
-        var scenario = Scenario.aimed(at: mutation)
-        var broken = World(scenario, seed: seed)
-        found = broken.run().map { (seed, $0) }
-        scenario.mutation = nil
-        var sound = World(scenario, seed: seed)
-        if let failure = sound.run() {
-          failures += 1
-          print("\(mutation.rawValue), sound core, seed \(seed): \(failure)")
-        }
-      }
-      if found == nil { failures += 1 }
-      print("\(mutation.rawValue): " + (found.map { "seed \($0.0), \($0.1)" } ?? "not found in \(count) seeds"))
-    }
     return failures
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Deliberate faults in the core, enabled one at a time. The simulation must detect each. Visible only in this package.
+/// Deliberate bugs in the core, enabled one at a time. The simulation must detect each. `Defects/Raft.patch` has their
+/// code. Without the patch, they only name the scenarios that are aimed at them.
 package enum InjectedFault: String, CaseIterable, Hashable, Sendable {
   // Faults in elections
   case campaignWithoutPreVote, ignoreStickiness, preVoteWithoutTermCheck, preVoteWithoutLogCheck
