@@ -32,7 +32,7 @@ export BLOCKTREE_PYTHON := $(CURDIR)/.build/python/bin/python
 
 .PHONY: help
 help: ## Lists the targets.
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=19
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=23
 
 # Benchmarks use programs built like releases: without assertions, and depending only on the C library.
 SHIPPED := .build/shipped/release
@@ -55,7 +55,7 @@ test: ## Runs all tests, interoperability included; or those that FILTER names.
 	@scripts/install-program openssh-server sshd
 	@scripts/install-conda grpcurl
 	scripts/swift build --build-tests
-	scripts/check-no-defects .build/release/btnode .build/release/btrpc
+	$(if $(FILTER),,scripts/check-api)
 	scripts/test $(if $(FILTER),'$(FILTER)')
 	$(if $(FILTER),,scripts/test-simulation)
 
@@ -206,9 +206,16 @@ simulate: ## Lets people work in a domain of simulated machines with faults: SEE
 	$(build-simulated) simulate-domain
 	$(if $(FAST),.build/optimized,.build)/release/simulate-domain --jobs $(JOBS) --seeds $(SEEDS) --from $(FROM)
 
+.PHONY: simulate-raft-defects
+simulate-raft-defects: ## Adds deliberate bugs to a copy of the consensus core, and checks that its simulation detects each.
+	@scripts/install-packages git
+	scripts/defects apply
+	scripts/defects build-raft
+	.build/defects/simulate --mutations
+
 .PHONY: simulate-defects
-simulate-defects: $(simulated-system)
-simulate-defects: build-defective = BLOCKTREE_WITH_DEFECTS=1 scripts/swift build --scratch-path .build/defects --product
+simulate-defects: simulate-raft-defects $(simulated-system)
+simulate-defects: build-defective = scripts/swift build --package-path .build/defects-source --scratch-path "$(CURDIR)/.build/defects" --product
 simulate-defects: ## Builds programs with deliberate bugs into .build/defects, and checks that simulated domains detect each.
 	@scripts/can-simulate
 	@scripts/install-packages $(BUILD_PACKAGES)
@@ -239,7 +246,7 @@ compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simul
 	$(compile-simulator) -o $@ $<
 
 .PHONY: lint
-lint: check-english check-format check-go check-imports check-lines check-links check-paths check-python check-schema check-generated ## Checks all that needs no tests.
+lint: check-defects check-english check-format check-go check-imports check-lines check-links check-paths check-python check-schema check-generated ## Checks all that needs no tests.
 
 .PHONY: format
 format: ## Formats Swift, Go and Python code.
@@ -255,6 +262,11 @@ generate: ## Makes the generated code anew from Schema.
 	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler
 	scripts/generate
 	scripts/generate-go
+
+.PHONY: check-defects
+check-defects: ## Checks that the patches with deliberate bugs apply, and that Sources has no such bug.
+	@scripts/install-packages $(LINT_PACKAGES)
+	scripts/defects check
 
 .PHONY: check-english
 check-english: ## Checks that comments name the actor, and begin with a noun or a verb.

@@ -8,9 +8,6 @@ import PackageDescription
 // the root package.
 let forTests = Context.environment["BLOCKTREE_FOR_TESTS"] != nil
 
-// `make simulate-defects` sets this for its own build. Deliberate bugs turn checks off, so no other build has them.
-let withDefects = Context.environment["BLOCKTREE_WITH_DEFECTS"] != nil
-
 let strict: [SwiftSetting] =
   [
     .swiftLanguageMode(.v6),
@@ -20,7 +17,6 @@ let strict: [SwiftSetting] =
     // Async functions run on their caller's executor, because waking another thread is slow.
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
   ] + (forTests ? [.define("INJECTED_LIMITS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
-  + (withDefects ? [.define("INJECTED_FAULTS")] : [])
 
 // For tests, optimize only modules that compute a lot or process each byte. The others spend their time waiting, and
 // compile three times as fast without optimization. `make simulate FAST=1` sets this to optimize all.
@@ -346,7 +342,7 @@ package.targets += folder(
       "DomainSimulation",
       [
         "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
-        "Raft", "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
+        "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
       ]),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
@@ -360,7 +356,7 @@ package.targets += folder(
     program(
       "simulate", ["Raft", "RaftSimulation"], settings: strict),
     program(
-      "simulate-domain", ["DomainSimulation", "Raft"],
+      "simulate-domain", ["DomainSimulation"],
       settings: strict),
     // A disk and an index in memory that can fail in every way.
     module("StoreSimulation", ["SectorStore", "TestSupport"]),
