@@ -19,7 +19,7 @@ struct NodeBench: Sendable {
       + Self.smallCallComparisons(suffix: BusyMachine.figureSuffix, words: " on a busy machine") + [
         SystemComparison("a Go client: large file, read", "go.download", beside: files),
         SystemComparison("start of btrpc", CommandStartBench.figureName),
-        SystemComparison("one process: large file, written", "transfer.write", beside: files),
+        SystemComparison("one process: large file, written", "transfer.write"),
         SystemComparison("one process: large file, read", "transfer.read", beside: files),
       ]
   }()
