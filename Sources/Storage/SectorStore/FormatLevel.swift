@@ -7,7 +7,7 @@
 /// refuses to open a store with a level that it does not know; see ``StoreHeader/Format``.
 ///
 /// To introduce a format: add a case here and a format of the header, write the new format only where the cluster's
-/// level allows it, and say in `docs/operating.md` what the level is for.
+/// level allows it, and say in `docs/upgrades.md` what the level is for.
 package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   /// The formats that every release knows.
   case first = 1
