@@ -109,13 +109,13 @@ let package = Package(
 package.targets += folder(
   "Sources/Base",
   [
-    module("Actors", []),
+    module("Actors", ["Support"]),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
-    module("Signals", ["CLinux"]),
+    module("Signals", ["CLinux", "Support"]),
     module("Support", []),
     module("Telemetry", [.coreMetrics]),
     module("Traces", [.tracing]),
-    module("Trust", ["CSymmetric", .crypto, .x509, .asn1]),
+    module("Trust", ["CSymmetric", "Support", .crypto, .x509, .asn1]),
   ])
 
 package.targets += folder(
@@ -139,8 +139,8 @@ package.targets += folder(
     module(
       "BlocktreeClient",
       [
-        "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Traces", "Transport", "Trust", .crypto, .grpcCore,
-        .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Support", "Traces", "Transport", "Trust", .crypto,
+        .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -156,9 +156,9 @@ package.targets += folder(
   [
     // Connections to processes that cannot be dialled: kept, reversed or relayed.
     module(
-      "Links", ["BlocktreeSchema", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
+      "Links", ["BlocktreeSchema", "Support", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
       settings: directing),
-    module("Resolver", ["CAres"]),
+    module("Resolver", ["CAres", "Support"]),
     module("Routes", ["Trust"]),
     module(
       "Transport",
@@ -181,8 +181,8 @@ package.targets += folder(
     program(
       "btnode",
       [
-        "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Transport", "Trust", .argumentParser,
-        .configuration, .logging, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Support", "Transport", "Trust",
+        .argumentParser, .configuration, .logging, .nioPosix, .protobuf,
       ],
       settings: directing),
     program(
@@ -210,8 +210,8 @@ package.targets += folder(
     module(
       "Discovery",
       [
-        "BlocktreeSchema", "Filesystem", "Inodes", "Routes", "Sectors", "Transport", "Trust", .grpcCore, .grpcProtobuf,
-        .protobuf,
+        "BlocktreeSchema", "Filesystem", "Inodes", "Routes", "Sectors", "Support", "Transport", "Trust", .grpcCore,
+        .grpcProtobuf, .protobuf,
       ], settings: directing),
     module(
       "Filesystem",
@@ -223,19 +223,22 @@ package.targets += folder(
       "Node",
       [
         "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Links", "Raft", "Relay",
-        "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Telemetry", "Traces", "Transport",
-        "Trust", .configuration, .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging, .nioCore, .nioHTTP1,
-        .nioPosix, .nioSSL, .protobuf, .system,
+        "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support", "Telemetry", "Traces",
+        "Transport", "Trust", .configuration, .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging, .nioCore,
+        .nioHTTP1, .nioPosix, .nioSSL, .protobuf, .system,
       ], settings: directing),
     module(
       "Relay",
-      ["Actors", "BlocktreeSchema", "Traces", "Transport", "Trust", .deque, .grpcCore, .grpcProtobuf, .protobuf],
+      [
+        "Actors", "BlocktreeSchema", "Support", "Traces", "Transport", "Trust", .deque, .grpcCore, .grpcProtobuf,
+        .protobuf,
+      ],
       settings: directing),
     module(
       "Sectors",
       [
-        "BlocktreeSchema", "Inodes", "Raft", "Replication", "SectorStore", "Traces", "Transport", "Trust", .grpcCore,
-        .grpcProtobuf, .protobuf,
+        "BlocktreeSchema", "Inodes", "Raft", "Replication", "SectorStore", "Support", "Traces", "Transport", "Trust",
+        .grpcCore, .grpcProtobuf, .protobuf,
       ], settings: directing),
   ])
 
@@ -243,8 +246,8 @@ package.targets += folder(
   "Sources/Storage",
   [
     module("Raft", []),
-    module("Replication", ["Raft", "SectorStore"]),
-    module("SectorStore", [.crypto, .grdb, .sqlite]),
+    module("Replication", ["Raft", "SectorStore", "Support"]),
+    module("SectorStore", ["Support", .crypto, .grdb, .sqlite]),
   ])
 
 package.targets += folder(
@@ -253,7 +256,7 @@ package.targets += folder(
     // The kernel's protocol for filesystems in user space.
     module("FUSE", [.nioCore, .nioPosix]),
     // Mounts directories of a domain as folders.
-    module("Mount", ["BlocktreeClient", "FUSE", "Trust", .crypto], settings: directing),
+    module("Mount", ["BlocktreeClient", "FUSE", "Support", "Trust", .crypto], settings: directing),
     // A page in the browser, and WebDAV.
     module(
       "Web", ["BlocktreeClient", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix],
@@ -306,7 +309,7 @@ package.targets += folder(
         "Actors", "BlocktreeSchema", "Relay", "TestDomains", "Transport", "Trust", .grpcCore, .grpcProtobuf,
         .nioCore, .nioEmbedded, .protobuf,
       ]),
-    tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "TestSupport"]),
+    tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "Support", "TestSupport"]),
     tests("ResolverTests", ["DNSFixture", "Resolver", "TestSupport"]),
     tests("RoutesTests", ["Routes", "TestDomains", "TestSupport", "Trust"]),
     tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .protobuf]),

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// A point in time, in nanoseconds since the start of its clock.
 package struct ActorTime: Hashable, Comparable, Sendable {
   package let elapsedNanoseconds: Int64
@@ -22,16 +24,6 @@ package struct ActorTime: Hashable, Comparable, Sendable {
   package func duration(to other: ActorTime) -> Duration {
     let (difference, overflow) = other.elapsedNanoseconds.subtractingReportingOverflow(self.elapsedNanoseconds)
     return .nanoseconds(overflow ? (other > self ? .max : .min) : difference)
-  }
-}
-
-extension Duration {
-  /// The duration in nanoseconds, clamped to the range of `Int64`.
-  var wholeNanoseconds: Int64 {
-    let (seconds, attoseconds) = self.components
-    let (product, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-    let (sum, overflowOfSum) = product.addingReportingOverflow(attoseconds / 1_000_000_000)
-    return overflow || overflowOfSum ? (seconds < 0 ? .min : .max) : sum
   }
 }
 

@@ -2,6 +2,7 @@
 
 private import CLinux
 private import Glibc
+internal import Support
 internal import Synchronization
 
 /// Signals that a program handles instead of being ended by them.
@@ -83,15 +84,7 @@ private final class SignalDispatcher: Sendable {
     signalInput = ends[1]
     // Without free descriptors the program cannot continue anyway, and the next attempt to open one reports the error.
     guard isMade else { return }
-    var thread = pthread_t()
-    let dispatcher = Unmanaged.passRetained(self).toOpaque()
-    let code = pthread_create(
-      &thread, nil,
-      { dispatcher in
-        if let dispatcher { Unmanaged<SignalDispatcher>.fromOpaque(dispatcher).takeRetainedValue().run() }
-        return nil
-      }, dispatcher)
-    if code == 0 { pthread_detach(thread) }
+    _ = WorkerThread.start { self.run() }
   }
 
   func add(_ numbers: [Int32], _ receive: @escaping @Sendable (ReceivedSignal) -> Void) {

@@ -62,6 +62,35 @@ package enum DurableFile<Failure: SystemCallFailure> {
     return nil
   }
 
+  /// The names in a directory, without `.` and `..`; nil when the directory does not exist.
+  package static func list(_ path: String) throws(Failure) -> [String]? {
+    guard let directory = opendir(path) else {
+      if errno == ENOENT { return nil }
+      throw .systemError("opendir", path)
+    }
+    defer { closedir(directory) }
+    var names: [String] = []
+    while let entry = readdir(directory) {
+      let name = withUnsafePointer(to: &entry.pointee.d_name) {
+        $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+      }
+      if name != ".", name != ".." { names.append(name) }
+    }
+    return names
+  }
+
+  /// Removes a directory with its content. Files that cannot be removed stay.
+  package static func removeTree(_ path: String) {
+    var status = stat()
+    guard lstat(path, &status) == 0 else { return }
+    guard status.st_mode & S_IFMT == S_IFDIR else {
+      unlink(path)
+      return
+    }
+    for name in (try? Self.list(path)) ?? [] { Self.removeTree("\(path)/\(name)") }
+    rmdir(path)
+  }
+
   /// A random, hidden name beside `path`.
   package static func temporaryPath(for path: String) -> String {
     let (parent, name) = Self.split(path)
@@ -77,13 +106,20 @@ package enum DurableFile<Failure: SystemCallFailure> {
 }
 
 /// Writes all bytes, also if signals interrupt that. Returns false after a failure, which is then in `errno`.
-package func writeAll(_ bytes: [UInt8], to file: Int32) -> Bool {
-  var rest = bytes[...]
-  while !rest.isEmpty {
-    let count = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
+///
+/// - Parameter offset: nil to write at the descriptor's own position, and advance it.
+package func writeAll(_ bytes: UnsafeRawBufferPointer, to file: Int32, at offset: Int? = nil) -> Bool {
+  var done = 0
+  while done < bytes.count {
+    let (start, rest) = (bytes.baseAddress?.advanced(by: done), bytes.count - done)
+    let count = offset.map { pwrite(file, start, rest, off_t($0 + done)) } ?? write(file, start, rest)
     if count < 0 && errno == EINTR { continue }
     guard count > 0 else { return false }
-    rest.removeFirst(count)
+    done += count
   }
   return true
+}
+
+package func writeAll(_ bytes: [UInt8], to file: Int32, at offset: Int? = nil) -> Bool {
+  bytes.withUnsafeBytes { writeAll($0, to: file, at: offset) }
 }

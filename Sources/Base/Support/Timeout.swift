@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// The default error of ``withTimeout(_:throwing:_:)``.
-package struct Timeout: Error {}
+package struct TimeoutError: Error {
+  package init() {}
+}
 
 /// Runs `body`, and throws `error` when it takes longer than `limit`. `body` is then cancelled, and must end soon.
 ///
 /// - Parameter limit: nil for no limit.
 package func withTimeout<Value: Sendable>(
-  _ limit: Duration?, throwing error: any Error = Timeout(),
+  _ limit: Duration?, throwing error: any Error = TimeoutError(),
   _ body: @concurrent @escaping @Sendable () async throws -> Value
 ) async throws -> Value {
   guard let limit else { return try await body() }

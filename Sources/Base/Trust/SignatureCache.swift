@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 private import Synchronization
 
 /// Remembers valid signatures over tree roots, so that a batch is verified once and not once per message. Bounded, and
@@ -16,12 +17,12 @@ package final class SignatureCache: Sendable {
     let signature: [UInt8]
   }
 
-  private let verifiedSignatures: Mutex<BoundedCache<CachedSignature, Bool>>
+  private let verifiedSignatures: Mutex<ApproximateLRUCache<CachedSignature, Bool>>
 
   /// - Parameter countMax: maximum number of cached signatures, about 300 bytes each. Those that were not used recently
   ///   are dropped.
   package init(countMax: Int = 16384) {
-    self.verifiedSignatures = Mutex(BoundedCache(countMax: countMax))
+    self.verifiedSignatures = Mutex(ApproximateLRUCache(bytesMax: countMax))
   }
 
   package var count: Int {
@@ -29,10 +30,10 @@ package final class SignatureCache: Sendable {
   }
 
   func contains(_ signature: CachedSignature) -> Bool {
-    self.verifiedSignatures.withLock { $0.find(signature) } ?? false
+    self.verifiedSignatures.withLock { $0.value(for: signature) } ?? false
   }
 
   func insert(_ signature: CachedSignature) {
-    self.verifiedSignatures.withLock { $0.insert(true, for: signature) }
+    self.verifiedSignatures.withLock { $0.insert(true, for: signature, byteCount: 1) }
   }
 }

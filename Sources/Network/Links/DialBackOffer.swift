@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import FoundationEssentials
+internal import Support
 package import Transport
 package import Trust
 
@@ -22,7 +23,7 @@ package struct DialBackOffer: Hashable, Sendable {
     self.target = target
     self.token = token
     self.addresses = Array(addresses.prefix(LinkLimits.offeredAddressCountMax))
-    self.expiresAtMilliseconds = nowMilliseconds + UInt64(LinkLimits.dialBackOfferLifetime.milliseconds)
+    self.expiresAtMilliseconds = nowMilliseconds + UInt64(LinkLimits.dialBackOfferLifetime.wholeMilliseconds)
   }
 
   /// `CanonicalWriter`'s encoding, version 1, of: target (text), token, time of expiry, addresses.
@@ -106,8 +107,8 @@ package struct AcceptedOffers: Sendable {
     _ offer: DialBackOffer, from principal: TreePath? = nil, mayUseReserve: Bool = false, nowMilliseconds now: UInt64
   ) throws(LinkError) {
     guard offer.target == self.ownPath else { throw .refused(.otherTarget) }
-    let skew = UInt64(LinkLimits.clockSkew.milliseconds)
-    let lifetime = UInt64(LinkLimits.dialBackOfferLifetime.milliseconds)
+    let skew = UInt64(LinkLimits.clockSkew.wholeMilliseconds)
+    let lifetime = UInt64(LinkLimits.dialBackOfferLifetime.wholeMilliseconds)
     guard offer.expiresAtMilliseconds <= now + skew + lifetime else { throw .refused(.expired) }
     let end = offer.expiresAtMilliseconds + skew
     guard now <= end else { throw .refused(.expired) }
@@ -129,8 +130,4 @@ package struct AcceptedOffers: Sendable {
         own: self.countsByPrincipal[principal, default: 0], used: self.offersByToken.count, mayUseReserve: mayUseReserve
       )
   }
-}
-
-extension Duration {
-  var milliseconds: Int64 { self.components.seconds * 1_000 + self.components.attoseconds / 1_000_000_000_000_000 }
 }

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import NIOCore
+internal import Support
 private import Synchronization
 package import Transport
 package import Trust
@@ -164,7 +165,7 @@ package final class LinkBroker: ConnectionBroker {
       try Task.checkCancellation()
       let connection: NodeConnection
       do {
-        connection = try await withTimeout(patience) {
+        connection = try await withTimeout(patience, throwing: LinkError.notMade("no answer in time")) {
           try await self.pool.connection(to: address, expecting: helper.path)
         }
       } catch {
@@ -275,12 +276,4 @@ struct ReachabilityHistory {
     }
     self.reachabilityRecords[process] = note
   }
-}
-
-/// Runs `body`, and throws when it takes longer than `limit`.
-func withTimeout<Result: Sendable>(
-  _ limit: Duration, _ body: @concurrent @escaping @Sendable () async throws -> Result
-) async throws -> Result {
-  guard let result = try await nilOnTimeout(limit, body) else { throw LinkError.notMade("no answer in time") }
-  return result
 }

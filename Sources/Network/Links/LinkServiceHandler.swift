@@ -4,6 +4,7 @@ package import BlocktreeSchema
 package import FoundationEssentials
 package import GRPCCore
 internal import NIOCore
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 package import Transport
@@ -340,7 +341,7 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
         .with {
           $0.caller = tunnel.caller.description
           $0.target = tunnel.target.description
-          $0.ageMs = UInt64(clamping: tunnel.age.milliseconds)
+          $0.ageMs = UInt64(clamping: tunnel.age.wholeMilliseconds)
           $0.byteCount = tunnel.byteCount
         }
       }
@@ -402,7 +403,7 @@ extension Blocktree_V1_Link {
     }
     self.isServing = status.peerMakesCalls
     self.address = status.remoteSocketAddress
-    self.ageMs = UInt64(clamping: status.age.milliseconds)
+    self.ageMs = UInt64(clamping: status.age.wholeMilliseconds)
     self.sentByteCount = status.sentByteCount
     self.receivedByteCount = status.receivedByteCount
     self.roundTripUs = UInt64(clamping: status.socketRoundTrip.map { $0 / .microseconds(1) }.map { Int64($0) } ?? 0)

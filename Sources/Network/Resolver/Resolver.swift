@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Synchronization
 
 /// The servers and timeouts of lookups.
@@ -101,7 +102,7 @@ package struct Resolver: Sendable {
     let result: Result<[ResolvedAddress], LookupFailure> = await withTaskCancellationHandler {
       // Resuming the continuation is the last action of the thread.
       await withCheckedContinuation { continuation in
-        let isStarted = LookupThread.start {
+        let isStarted = WorkerThread.start {
           let result = Result { () throws(LookupFailure) in
             try Lookup.run(question, configuration, seed: seed, cancellation)
           }

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import GRPCCore
 package import Routes
+internal import Support
 internal import SwiftProtobuf
 package import Transport
 package import Trust

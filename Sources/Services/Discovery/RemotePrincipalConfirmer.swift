@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 private import Synchronization
 package import Trust
 
@@ -138,7 +139,7 @@ package final class RemotePrincipalConfirmer: Sendable {
     let outcome: CredentialLookupOutcome
     switch found {
     case .success(let (file, lifetime)?):
-      outcome = .found(keyID: file.claims.keyID, lifetime: lifetime.nanoseconds)
+      outcome = .found(keyID: file.claims.keyID, lifetime: lifetime.wholeNanoseconds)
       // Record the remote principal before any waiting call continues, because permissions depend on it.
       self.remotePrincipals.recordPrincipal(file, for: lifetime)
     case .success(nil):
@@ -181,34 +182,5 @@ package final class RemotePrincipalConfirmer: Sendable {
     }
     self.pathsToLookUpContinuation.finish()
     for waiter in waiters { waiter.resume(returning: .unreachable) }
-  }
-}
-
-/// An operation has timed out.
-package struct TimeoutError: Error, Hashable, Sendable {}
-
-/// Runs `body`, and cancels it when it takes longer than `duration`.
-package func withTimeout<Result: Sendable>(
-  _ duration: Duration, _ body: @Sendable () async throws -> Result
-) async throws -> Result {
-  try await withoutActuallyEscaping(body) { body in
-    try await withThrowingTaskGroup(of: Result.self) { group in
-      group.addTask { try await body() }
-      group.addTask {
-        try await Task.sleep(for: duration)
-        throw TimeoutError()
-      }
-      defer { group.cancelAll() }
-      guard let result = try await group.next() else { throw TimeoutError() }
-      return result
-    }
-  }
-}
-
-extension Duration {
-  /// Rounded towards zero. Only for durations of some years at most.
-  package var nanoseconds: Int64 {
-    let (seconds, attoseconds) = self.components
-    return seconds * 1_000_000_000 + attoseconds / 1_000_000_000
   }
 }

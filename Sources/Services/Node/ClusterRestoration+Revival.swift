@@ -8,6 +8,7 @@ private import Glibc
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Support
 package import Transport
 package import Trust
 

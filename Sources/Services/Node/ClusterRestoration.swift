@@ -8,6 +8,7 @@ internal import Inodes
 internal import Raft
 internal import SectorStore
 internal import Sectors
+internal import Support
 internal import SwiftProtobuf
 package import Trust
 
@@ -140,7 +141,7 @@ package struct ClusterRestoration: Sendable {
   /// Gives a complete store its final name, and then calls `finish`. If that fails, the store gets its temporary name
   /// back: the caller removes it there, so that the restore can be repeated.
   static func install(_ temporary: String, at place: String, then finish: () throws -> Void) throws {
-    guard rename(temporary, place) == 0 else { throw OwnerOnlyFiles.systemError("rename", place) }
+    guard rename(temporary, place) == 0 else { throw NodeError.systemError("rename", place) }
     do { try finish() } catch {
       rename(place, temporary)
       throw error

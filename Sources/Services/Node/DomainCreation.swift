@@ -6,6 +6,7 @@ internal import FoundationEssentials
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Support
 package import Transport
 package import Trust
 

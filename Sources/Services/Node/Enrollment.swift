@@ -3,6 +3,7 @@
 package import BlocktreeClient
 package import FoundationEssentials
 internal import Inodes
+internal import Support
 package import Transport
 package import Trust
 

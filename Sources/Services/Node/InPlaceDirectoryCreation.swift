@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Glibc
+internal import Support
 
 /// Fills an existing empty directory in place, when it cannot be replaced: a disk is mounted on it, its parent belongs
 /// to another user, or the path is a symbolic link.
@@ -72,15 +73,15 @@ enum InPlaceDirectoryCreation {
     do {
       let result = try await fill(temporary)
       try OwnerOnlyFiles.synchronize(directory: temporary)
-      guard chmod(path, 0o700) == 0 else { throw OwnerOnlyFiles.systemError("chmod", path) }
+      guard chmod(path, 0o700) == 0 else { throw NodeError.systemError("chmod", path) }
       let names = try OwnerOnlyFiles.list(temporary) ?? []
       for name in names.filter({ !self.namesMovedLast.contains($0) }) + names.filter(self.namesMovedLast.contains) {
         guard rename("\(temporary)/\(name)", "\(path)/\(name)") == 0 else {
-          throw OwnerOnlyFiles.systemError("rename", path)
+          throw NodeError.systemError("rename", path)
         }
         moved.append(name)
       }
-      guard rmdir(temporary) == 0 else { throw OwnerOnlyFiles.systemError("rmdir", temporary) }
+      guard rmdir(temporary) == 0 else { throw NodeError.systemError("rmdir", temporary) }
       try OwnerOnlyFiles.synchronize(directory: path)
       return result
     } catch {

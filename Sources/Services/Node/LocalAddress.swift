@@ -33,14 +33,14 @@ enum LocalAddress {
     defer { freeaddrinfo(found) }
     let file = socket(
       found.pointee.ai_family, found.pointee.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), found.pointee.ai_protocol)
-    guard file >= 0 else { throw OwnerOnlyFiles.systemError("socket", "\(address)") }
+    guard file >= 0 else { throw NodeError.systemError("socket", "\(address)") }
     defer { close(file) }
     // Set the option that a listening process uses, too. Without it, connections that have just ended would occupy the
     // port.
     var isReused: Int32 = 1
     setsockopt(file, SOL_SOCKET, SO_REUSEADDR, &isReused, socklen_t(MemoryLayout<Int32>.size))
     if bind(file, found.pointee.ai_addr, found.pointee.ai_addrlen) == 0 { return true }
-    guard errno == EADDRINUSE || errno == EACCES else { throw OwnerOnlyFiles.systemError("bind", "\(address)") }
+    guard errno == EADDRINUSE || errno == EACCES else { throw NodeError.systemError("bind", "\(address)") }
     return false
   }
 
@@ -61,7 +61,7 @@ enum LocalAddress {
     if address.isWildcard {
       var buffer = [CChar](repeating: 0, count: 256)
       guard gethostname(&buffer, buffer.count - 1) == 0 else {
-        throw OwnerOnlyFiles.systemError("gethostname", "\(address)")
+        throw NodeError.systemError("gethostname", "\(address)")
       }
       host = String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }

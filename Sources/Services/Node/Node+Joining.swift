@@ -6,6 +6,7 @@ internal import Raft
 internal import SectorStore
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Trust
 
 // Waiting for a store.

@@ -9,6 +9,7 @@ internal import Raft
 internal import Replication
 internal import SectorStore
 internal import Sectors
+internal import Support
 internal import Transport
 internal import Trust
 

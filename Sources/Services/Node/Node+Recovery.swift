@@ -6,6 +6,7 @@ internal import Logging
 internal import NIOPosix
 internal import SectorStore
 internal import Sectors
+internal import Support
 internal import Trust
 
 extension Node {

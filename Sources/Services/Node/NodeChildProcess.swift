@@ -2,6 +2,7 @@
 
 internal import Glibc
 internal import Signals
+internal import Support
 internal import Synchronization
 
 /// A `btnode` that runs as a child process: for the tour, and for tests.
@@ -41,7 +42,7 @@ package final class NodeChildProcess: Sendable {
     // Use a socket pair, because it can be created so that no child of another thread ever inherits it. A pipe would
     // need `pipe2`, which Swift does not import from the C library.
     let kind = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
-    guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw OwnerOnlyFiles.systemError("socketpair", executable) }
+    guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw NodeError.systemError("socketpair", executable) }
     defer { close(ends[1]) }
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
@@ -79,12 +80,12 @@ package final class NodeChildProcess: Sendable {
   /// The next line on standard output; nil when the process has ended, or after the timeout.
   package func line(within timeout: Duration) async throws -> String? {
     let deadline = ContinuousClock.now + timeout
-    var pause = Self.shortestPause
+    var backoff = Self.pollBackoff
     while true {
       if let line = self.takeLine() { return line }
       if self.pollEnd() != nil { return self.takeLine() }
       guard ContinuousClock.now < deadline else { return nil }
-      try await Self.sleepWithBackoff(&pause)
+      try await backoff.sleep()
     }
   }
 
@@ -125,20 +126,14 @@ package final class NodeChildProcess: Sendable {
   /// Waits for the end; nil after the timeout.
   package func end(within timeout: Duration) async throws -> End? {
     let deadline = ContinuousClock.now + timeout
-    var pause = Self.shortestPause
+    var backoff = Self.pollBackoff
     while true {
       if let end = self.pollEnd() { return end }
       guard ContinuousClock.now < deadline else { return nil }
-      try await Self.sleepWithBackoff(&pause)
+      try await backoff.sleep()
     }
   }
 
-  private static let shortestPause = Duration.milliseconds(2)
-  private static let longestPause = Duration.milliseconds(50)
-
   /// The pauses grow, because frequent polling would slow down a program that is being measured.
-  private static func sleepWithBackoff(_ pause: inout Duration) async throws {
-    try await Task.sleep(for: pause)
-    pause = min(pause * 2, Self.longestPause)
-  }
+  private static let pollBackoff: Backoff = Backoff(from: .milliseconds(2), to: .milliseconds(50))
 }

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 private import Glibc
 package import SectorStore
+internal import Support
 package import Trust
 
 /// Why a node was not made, did not start, or stopped. The description says in one line what failed and what to do.

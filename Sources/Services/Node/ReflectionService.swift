@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import Foundation
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 
 /// `grpc.reflection.v1`: describes the node's services to tools that have no schema. All callers may ask, because the
@@ -26,14 +27,11 @@ struct ReflectionService: Grpc_Reflection_V1_ServerReflection.SimpleServiceProto
     request: RPCAsyncSequence<Grpc_Reflection_V1_ServerReflectionRequest, any Error>,
     response: RPCWriter<Grpc_Reflection_V1_ServerReflectionResponse>, context: ServerContext
   ) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask {
-        for try await question in request { try await response.write(self.answer(to: question)) }
-      }
+    try await race {
+      for try await question in request { try await response.write(self.answer(to: question)) }
+    } against: {
       // A tool may keep its stream open for any time, but must not delay the node's shutdown.
-      group.addTask { try await context.cancellation.cancelled }
-      try await group.next()
-      group.cancelAll()
+      try await context.cancellation.cancelled
     }
   }
 

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import FoundationEssentials
 internal import Inodes
+internal import Support
 internal import Trust
 
 /// The state that a node stores in `node.json`, and reads at its start. The same file may contain settings, which

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Actors
+internal import Support
 private import Synchronization
 package import Trust
 
@@ -8,7 +9,7 @@ package import Trust
 ///
 /// Each program is an actor in a group for each service that it hosts. The owner of a hub must call ``end()``.
 package final class MessageHub: Sendable {
-  private struct State {
+  private struct State: StateWithWaiters {
     var groups: [Service: BalancedActorGroup<MailboxMessage>] = [:]
     var attachedPrograms: [ActorRef<MailboxMessage>: AttachedProgram] = [:]
     var programs: [ObjectIdentifier: Program] = [:]
@@ -58,24 +59,7 @@ package final class MessageHub: Sendable {
   }
 
   /// Returns as soon as the hub begins to end, or the task is cancelled. Programs may still be attached then.
-  package func waitUntilEnding() async {
-    let number = self.state.withLock { state in
-      state.lastWaiterID += 1
-      return state.lastWaiterID
-    }
-    await withTaskCancellationHandler {
-      await withCheckedContinuation { continuation in
-        let isOver = self.state.withLock { state in
-          if state.hasEnded || Task.isCancelled { return true }
-          state.waiters[number] = continuation
-          return false
-        }
-        if isOver { continuation.resume() }
-      }
-    } onCancel: {
-      self.state.withLock { $0.waiters.removeValue(forKey: number) }?.resume()
-    }
-  }
+  package func waitUntilEnding() async { await self.state.wait { $0.hasEnded } }
 
   /// The services that are hosted now, sorted by name.
   package var services: [Service] { self.state.withLock { $0.groups.keys.sorted() } }

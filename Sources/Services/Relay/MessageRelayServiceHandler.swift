@@ -4,6 +4,7 @@ internal import Actors
 package import BlocktreeSchema
 internal import Foundation
 package import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 package import Traces
 internal import Transport
@@ -153,14 +154,11 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   ) async throws {
     let (caller, stream) = (try self.confirmedCaller(context), try context.directStream)
     // End the stream with the hub. Otherwise it would outlive the process's other calls.
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { try await self.hostServices(stream, caller) }
-      group.addTask {
-        await self.hub.waitUntilEnding()
-        throw MessageError.stopped
-      }
-      defer { group.cancelAll() }
-      try await group.next()
+    try await race {
+      try await self.hostServices(stream, caller)
+    } against: {
+      await self.hub.waitUntilEnding()
+      throw MessageError.stopped
     }
   }
 
@@ -191,20 +189,15 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
         $0.actor = attachment.address.description
         $0.takesConfirmations = true
       }
-      try await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask {
-          try await stream.run { port in
-            AttachedStream(attachment, registered, outbox, inBatches: registration.takesBatches, port)
-          }
+      try await race {
+        try await stream.run { port in
+          AttachedStream(attachment, registered, outbox, inBatches: registration.takesBatches, port)
         }
-        group.addTask {
-          await self.permissions.waitForLostPermission(services, by: caller)
-          // Throw only for a lost permission. After a cancellation, the program may attach again, here or elsewhere.
-          try Task.checkCancellation()
-          throw MessageError.permissionDenied
-        }
-        defer { group.cancelAll() }
-        try await group.next()
+      } against: {
+        await self.permissions.waitForLostPermission(services, by: caller)
+        // Throw only for a lost permission. After a cancellation, the program may attach again, here or elsewhere.
+        try Task.checkCancellation()
+        throw MessageError.permissionDenied
       }
     }
   }
@@ -314,9 +307,7 @@ extension IncomingMessage {
     message.payload = self.payload.fastPayload
     message.origin = self.sender.origin.map { FastOrigin(actor: $0.actor, traceParent: $0.traceParent) }
     guard let deliveryDeadline else { return message }
-    let left = ContinuousClock.now.duration(to: deliveryDeadline).components
-    let milliseconds = left.seconds * 1_000 + left.attoseconds / 1_000_000_000_000_000
-    message.timeLeftMs = UInt32(clamping: max(1, milliseconds))
+    message.timeLeftMs = UInt32(clamping: max(1, (deliveryDeadline - .now).wholeMilliseconds))
     return message
   }
 }

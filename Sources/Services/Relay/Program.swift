@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Actors
+internal import Support
 private import Synchronization
 
 /// An attached program: its current calls and its unconfirmed messages. Its actor passes messages to it one at a time.
@@ -109,26 +110,21 @@ final class Program: Sendable {
   }
 
   private func waitForNextReply() async {
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask {
-        await withTaskCancellationHandler {
-          await withCheckedContinuation { continuation in
-            let former = self.callsInProgress.withLock { state -> CheckedContinuation<Void, Never>? in
-              // A reply may have come since the caller looked.
-              let mayContinue = state.hasEnded || state.calls.count < self.concurrency
-              if mayContinue || Task.isCancelled { return continuation }
-              defer { state.waiter = continuation }
-              return state.waiter
-            }
-            former?.resume()
+    try? await withTimeout(Self.abandonedCallCheckInterval) {
+      await withTaskCancellationHandler {
+        await withCheckedContinuation { continuation in
+          let former = self.callsInProgress.withLock { state -> CheckedContinuation<Void, Never>? in
+            // A reply may have come since the caller looked.
+            let mayContinue = state.hasEnded || state.calls.count < self.concurrency
+            if mayContinue || Task.isCancelled { return continuation }
+            defer { state.waiter = continuation }
+            return state.waiter
           }
-        } onCancel: {
-          self.resumeReplyWaiter()
+          former?.resume()
         }
+      } onCancel: {
+        self.resumeReplyWaiter()
       }
-      group.addTask { try? await Task.sleep(for: Self.abandonedCallCheckInterval) }
-      await group.next()
-      group.cancelAll()
     }
   }
 

@@ -2,6 +2,7 @@
 
 package import Raft
 package import SectorStore
+internal import Support
 internal import Synchronization
 
 /// One member of a cluster. Carries out the decisions of the consensus, with a local store and the other members.

@@ -66,33 +66,3 @@ package final class ConditionLock<State: Sendable>: @unchecked Sendable {
   package func wakeOne() { pthread_cond_signal(self.condition) }
   package func wakeAll() { pthread_cond_broadcast(self.condition) }
 }
-
-/// Starts threads outside the cooperative pool, for blocking work.
-package enum WorkerThread {
-  private final class ClosureBox: Sendable {
-    let body: @Sendable () -> Void
-    init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-  }
-
-  /// Returns false if the system cannot start another thread.
-  package static func start(_ body: @escaping @Sendable () -> Void) -> Bool {
-    var attributes = pthread_attr_t()
-    pthread_attr_init(&attributes)
-    pthread_attr_setdetachstate(&attributes, CInt(PTHREAD_CREATE_DETACHED))
-    defer { pthread_attr_destroy(&attributes) }
-    let start = Unmanaged.passRetained(ClosureBox(body))
-    var thread = pthread_t()
-    let code = pthread_create(
-      &thread, &attributes,
-      { argument in
-        guard let argument else { return nil }
-        Unmanaged<ClosureBox>.fromOpaque(argument).takeRetainedValue().body()
-        return nil
-      }, start.toOpaque())
-    if code != 0 {
-      start.release()
-      return false
-    }
-    return true
-  }
-}

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Synchronization
 
 /// The durable storage of one process: inode records, versions of blocks, sessions, certificates and facts.

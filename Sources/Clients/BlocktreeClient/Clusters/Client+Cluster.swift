@@ -4,6 +4,7 @@ public import BlocktreeSchema
 internal import GRPCCore
 internal import Links
 internal import NIOPosix
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -240,7 +241,7 @@ public struct ClusterClient: Sendable {
 
   private func ask(_ member: Blocktree_V1_ClusterMember, _ dialer: Dialer) async -> Answer {
     let timeout = min(self.timeout ?? Self.memberTimeout, Self.memberTimeout)
-    let answer = try? await nilOnTimeout(timeout) { await Self.ask(member, dialer, timeout: timeout) }
+    let answer = try? await withTimeout(timeout) { await Self.ask(member, dialer, timeout: timeout) }
     return answer ?? .failure(.deadlineExceeded)
   }
 

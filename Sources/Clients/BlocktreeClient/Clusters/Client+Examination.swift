@@ -3,6 +3,7 @@
 package import BlocktreeSchema
 internal import GRPCCore
 internal import Links
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -121,7 +122,7 @@ extension Client {
   private func examineOverAssistedConnection(_ path: TreePath, _ addresses: [String], _ limit: Duration) async
     -> ProcessExamination?
   {
-    try? await nilOnTimeout(limit) {
+    try? await withTimeout(limit) { () -> ProcessExamination? in
       let process = FoundProcess(path: path.description, services: [], addresses: addresses)
       guard let connection = try? await self.connection(to: process) else { return nil }
       let link = await self.ownConnections().first { $0.peer == process.path }

@@ -2,6 +2,7 @@
 
 package import GRPCCore
 internal import Links
+internal import Support
 private import Synchronization
 package import Transport
 package import Trust
@@ -125,10 +126,12 @@ package final class ProcessCaller: Sendable {
   ) async throws -> NodeConnection {
     let (registry, isAfterTimeout) = self.state.withLock { ($0.registry, $0.isAfterTimeout) }
     let limit = policy.dialLimit(for: place, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
-    let dialled = try await nilOnTimeout(limit.duration) {
-      try await self.pool.connection(to: place.address, expecting: place.path)
-    }
-    guard let connection = dialled else {
+    let connection: NodeConnection
+    do {
+      connection = try await withTimeout(limit.duration) {
+        try await self.pool.connection(to: place.address, expecting: place.path)
+      }
+    } catch is TimeoutError {
       if limit.marksUnresponsive { self.markUnresponsive(place) }
       throw BlocktreeError(
         code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(place.address): no answer in time",

@@ -3,13 +3,13 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
 
 extension Client {
-  private static let watchRetryPause = Duration.milliseconds(100)
-  private static let watchRetryPauseMax = Duration.seconds(4)
+  private static let watchBackoff: Backoff = Backoff(from: .milliseconds(100), to: .seconds(4))
 
   /// Reports changes of a file, or of a directory and the names in it.
   ///
@@ -38,7 +38,7 @@ extension Client {
   ) async throws {
     let progress = WatchProgress(position)
     let path = try self.treePath(path)
-    var pause = Self.watchRetryPause
+    var backoff = Self.watchBackoff
     while true {
       do {
         return try await self.watchOnce(path, recursive, progress, body)
@@ -57,9 +57,8 @@ extension Client {
           return (state.hasBegun, state.hasAdvanced)
         }
         guard hasBegun, failure.isTransient || failure.code == .deadlineExceeded else { throw failure }
-        if hasAdvanced { pause = Self.watchRetryPause }
-        try await Task.sleep(for: pause)
-        pause = min(pause * 2, Self.watchRetryPauseMax)
+        if hasAdvanced { backoff.reset() }
+        try await backoff.sleep()
       }
     }
   }

@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
+internal import Support
 private import Synchronization
 internal import Transport
 
@@ -69,17 +70,11 @@ extension OpenFile {
   /// machine of this one may be off. Then none of its addresses answers.
   private func reconnect() async throws -> NodeConnection {
     guard self.client.reopensFiles else { return try await self.client.processConnection(to: self.process) }
-    return try await withThrowingTaskGroup(of: NodeConnection?.self) { group in
-      group.addTask { try await self.client.processConnection(to: self.process) }
-      group.addTask {
-        try await Task.sleep(for: self.retryTimeout)
-        return nil
-      }
-      defer { group.cancelAll() }
-      if let connection = try await group.next() ?? nil { return connection }
-      throw BlocktreeError(
-        code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(self.process): no answer in time",
-        metadata: ["path": self.process], retry: .elsewhere)
+    let late = BlocktreeError(
+      code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(self.process): no answer in time",
+      metadata: ["path": self.process], retry: .elsewhere)
+    return try await withTimeout(self.retryTimeout, throwing: late) {
+      try await self.client.processConnection(to: self.process)
     }
   }
 

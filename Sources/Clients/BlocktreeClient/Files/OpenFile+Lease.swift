@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
@@ -128,11 +129,6 @@ extension OpenFile {
 
   /// Waits for `body`, but at most for ``maintenanceTimeout``.
   static func withMaintenanceTimeout(_ body: @escaping @Sendable () async -> Void) async {
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { await body() }
-      group.addTask { try? await Task.sleep(for: self.maintenanceTimeout) }
-      await group.next()
-      group.cancelAll()
-    }
+    try? await withTimeout(self.maintenanceTimeout) { await body() }
   }
 }

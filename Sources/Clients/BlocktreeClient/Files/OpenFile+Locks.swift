@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 
@@ -202,22 +203,5 @@ extension OpenFile {
   }
 
   /// Returns when the locks are lost, the file is lost or closed, or the task is cancelled.
-  private func waitForLoss() async {
-    let number = self.state.withLock { state in
-      state.lastWaiterID += 1
-      return state.lastWaiterID
-    }
-    await withTaskCancellationHandler {
-      await withCheckedContinuation { continuation in
-        let isOver = self.state.withLock { state in
-          if state.isOver || state.hasLostLocks || Task.isCancelled { return true }
-          state.waiters[number] = continuation
-          return false
-        }
-        if isOver { continuation.resume() }
-      }
-    } onCancel: {
-      self.state.withLock { $0.waiters.removeValue(forKey: number) }?.resume()
-    }
-  }
+  private func waitForLoss() async { await self.state.wait { $0.isOver || $0.hasLostLocks } }
 }

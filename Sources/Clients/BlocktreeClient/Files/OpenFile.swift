@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 internal import Synchronization
 internal import Transport
@@ -16,7 +17,7 @@ internal import Transport
 /// If this program crashes, or does not renew its lease for ten seconds for another reason, the process closes the file
 /// and releases its locks. All operations then throw an error with the reason ``BlocktreeError/Reason/noSuchActor``.
 public final class OpenFile: Sendable {
-  struct State {
+  struct State: StateWithWaiters {
     var connection: NodeConnection
     /// When the lease ends: until then this program can rely on the file and its locks.
     var leaseEnd: ContinuousClock.Instant

@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 package import Trust
@@ -56,17 +57,13 @@ extension Client {
     // Check this now, before the other side waits at another machine.
     let path = try await self.issuablePath(for: terms)
     let invitation = HostedInvitation(self, terms, path, opened)
-    return try await withThrowingTaskGroup(of: JoinPackage.self) { group in
-      group.addTask { try await invitation.run(within: terms.lifetime + Self.confirmationGracePeriod) }
-      group.addTask {
-        await invitation.waitUntilOpen()
-        try await Task.sleep(for: terms.lifetime)
-        if invitation.hasCredentialRequest { try await Task.sleep(for: Self.confirmationGracePeriod) }
-        throw invitation.wasCredentialIssued ? InvitationError.unconfirmed(path) : InvitationError.expired
-      }
-      defer { group.cancelAll() }
-      guard let package = try await group.next() else { throw CancellationError() }
-      return package
+    return try await race {
+      try await invitation.run(within: terms.lifetime + Self.confirmationGracePeriod)
+    } against: {
+      await invitation.waitUntilOpen()
+      try await Task.sleep(for: terms.lifetime)
+      if invitation.hasCredentialRequest { try await Task.sleep(for: Self.confirmationGracePeriod) }
+      throw invitation.wasCredentialIssued ? InvitationError.unconfirmed(path) : InvitationError.expired
     }
   }
 

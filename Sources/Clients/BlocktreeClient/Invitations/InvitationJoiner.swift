@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import GRPCCore
 internal import Links
 internal import NIOPosix
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 package import Trust
@@ -50,7 +51,11 @@ package struct InvitationJoiner: Sendable {
     let nonce = (0..<Self.nonceByteCount).map { _ in random.next() as UInt8 }
     let question = try Self.content(.greeting(.with { $0.nonce = Data(nonce) }))
     let answer: Blocktree_V1_JoinResponse = try await self.convertingErrors { [address] in
-      try await Self.withTimeout(Self.connectTimeout + Self.answerTimeout, of: address) {
+      // Limit the time, because an unknown server may accept the connection and never answer.
+      try await withTimeout(
+        Self.connectTimeout + Self.answerTimeout,
+        throwing: InvitationError.unreachable(address, "no answer came in time")
+      ) {
         try await UnverifiedConnection.withClient(
           address, group: MultiThreadedEventLoopGroup.singleton, within: Self.connectTimeout
         ) { client in
@@ -170,15 +175,5 @@ package struct InvitationJoiner: Sendable {
       default: throw InvitationError.unreachable(self.address, error.message)
       }
     }
-  }
-
-  /// Limits the time, because an unknown server may accept the connection and never answer.
-  private static func withTimeout<Result: Sendable>(
-    _ limit: Duration, of address: NetworkAddress, _ body: @escaping @Sendable () async throws -> Result
-  ) async throws -> Result {
-    guard let result = try await nilOnTimeout(limit, { try await body() }) else {
-      throw InvitationError.unreachable(address, "no answer came in time")
-    }
-    return result
   }
 }

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
@@ -107,7 +108,7 @@ package final class LeaseHolder: Sendable {
 
   /// Holds leases with one id, over any number of streams. Returns the pause before the next id may be used.
   private func hold(for user: any LeaseUser) async -> Duration {
-    var pause = Self.retryPauses.lowerBound
+    var backoff = Backoff(from: Self.retryPauses.lowerBound, to: Self.retryPauses.upperBound)
     while !Task.isCancelled {
       let start = ContinuousClock.now
       do {
@@ -127,9 +128,8 @@ package final class LeaseHolder: Sendable {
           return failure.isUnknownCall ? Self.pauseForEarlierRelease : Self.pauseAfterRefusal
         }
       }
-      if ContinuousClock.now - start > Self.retryPauses.upperBound { pause = Self.retryPauses.lowerBound }
-      try? await Task.sleep(for: pause)
-      pause = min(pause * 2, Self.retryPauses.upperBound)
+      if ContinuousClock.now - start > Self.retryPauses.upperBound { backoff.reset() }
+      try? await backoff.sleep()
     }
     return .zero
   }

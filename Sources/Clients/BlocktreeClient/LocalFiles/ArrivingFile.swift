@@ -2,6 +2,7 @@
 
 internal import FoundationEssentials
 private import Glibc
+internal import Support
 
 /// How a copied file is written to its destination on this machine.
 package struct LocalWriteOptions: Sendable {
@@ -127,14 +128,8 @@ final class ArrivingFile: Sendable {
   }
 
   private func write(_ buffer: UnsafeRawBufferPointer, _ range: Range<Int>, to file: Int32, at offset: Int) throws {
-    var position = range.lowerBound
-    while position < range.upperBound {
-      let count = pwrite(
-        file, buffer.baseAddress.map { $0 + position }, range.upperBound - position,
-        off_t(offset + position - range.lowerBound))
-      if count < 0 && errno == EINTR { continue }
-      guard count > 0 else { throw BlocktreeError.localFile(self.requestedDestination, errno) }
-      position += count
+    guard writeAll(UnsafeRawBufferPointer(rebasing: buffer[range]), to: file, at: offset) else {
+      throw BlocktreeError.localFile(self.requestedDestination, errno)
     }
   }
 

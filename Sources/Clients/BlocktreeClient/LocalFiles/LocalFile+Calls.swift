@@ -3,6 +3,7 @@
 package import FoundationEssentials
 package import Glibc
 internal import NIOPosix
+internal import Support
 
 /// Blocking calls on local files. Run them with ``onThread(_:)``.
 ///
@@ -161,14 +162,8 @@ package enum LocalFile {
   }
 
   package static func write(_ descriptor: Int32, _ data: Data) throws {
-    try data.withUnsafeBytes { buffer in
-      var written = 0
-      while written < buffer.count {
-        let put = Glibc.write(descriptor, buffer.baseAddress.map { $0 + written }, buffer.count - written)
-        if put < 0 && errno == EINTR { continue }
-        guard put > 0 else { throw BlocktreeError.localFile(self.displayName(descriptor), errno) }
-        written += put
-      }
+    guard data.withUnsafeBytes({ writeAll($0, to: descriptor) }) else {
+      throw BlocktreeError.localFile(self.displayName(descriptor), errno)
     }
   }
 

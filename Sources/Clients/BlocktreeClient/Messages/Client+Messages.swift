@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 internal import Traces
 private import Synchronization
@@ -203,10 +204,7 @@ extension Client {
 
   private static let actorWatchCallTimeout = Duration.seconds(30)
 
-  static func milliseconds(_ duration: Duration) -> UInt32 {
-    UInt32(
-      clamping: max(1, duration.components.seconds * 1_000 + duration.components.attoseconds / 1_000_000_000_000_000))
-  }
+  static func milliseconds(_ duration: Duration) -> UInt32 { UInt32(clamping: max(1, duration.wholeMilliseconds)) }
 
   /// The remaining time of a message, at least 1; 0 if it does not expire.
   static func milliseconds(until expiry: ContinuousClock.Instant?, at now: ContinuousClock.Instant = .now) -> UInt32 {
@@ -360,7 +358,7 @@ extension Client {
     _ services: [String], in scope: String, _ concurrency: Int, _ handlers: MessageHandlers,
     attached: @escaping @Sendable (HostedService) -> Void
   ) async throws {
-    var pause = Self.hostRetryPause
+    var backoff = Self.hostBackoff
     while true {
       let isAttached = Mutex(false)
       do {
@@ -382,9 +380,8 @@ extension Client {
       } catch {
         try Self.requireTransient(error)
       }
-      if isAttached.withLock({ $0 }) { pause = Self.hostRetryPause }
-      try await Task.sleep(for: pause)
-      pause = min(pause * 2, Self.hostRetryPauseMax)
+      if isAttached.withLock({ $0 }) { backoff.reset() }
+      try await backoff.sleep()
     }
   }
 
@@ -398,8 +395,7 @@ extension Client {
     }
   }
 
-  private static let hostRetryPause = Duration.milliseconds(250)
-  private static let hostRetryPauseMax = Duration.seconds(4)
+  private static let hostBackoff: Backoff = Backoff(from: .milliseconds(250), to: .seconds(4))
 
   /// Hosts services at one process until the stream to it ends.
   ///

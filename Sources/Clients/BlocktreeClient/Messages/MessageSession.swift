@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust
@@ -76,8 +77,7 @@ public final class MessageSession: Sendable {
   /// Each time a stream has taken this many messages, the posting task yields to the event loop.
   private static let postsBeforeYield: UInt64 = 256
   /// The pause after the first attempt to send a message again, if its program still has no room. Doubles each time.
-  private static let firstPauseBetweenResends = Duration.milliseconds(2)
-  private static let resendPauseMax = Duration.milliseconds(100)
+  private static let resendBackoff: Backoff = Backoff(from: .milliseconds(2), to: .milliseconds(100))
 
   private let client: Client
   private let streams = Mutex(SessionStreams())
@@ -215,7 +215,7 @@ public final class MessageSession: Sendable {
   /// Sends a message again until its program has room, the message expires, or the client's timeout is reached.
   private func resendUntilAccepted(_ message: PostedMessage) async {
     let start = ContinuousClock.now
-    var pause = Self.firstPauseBetweenResends
+    var backoff = Self.resendBackoff
     while true {
       do {
         _ = try await self.sendToService(message.destination, message.request)
@@ -223,10 +223,9 @@ public final class MessageSession: Sendable {
       } catch {
         let failure = (try? BlocktreeError(thrown: error)) ?? .closed
         let isLate = self.client.timeout.map { ContinuousClock.now - start >= $0 } ?? false
-        guard failure.reason == .mailboxFull, !isLate, (try? await Task.sleep(for: pause)) != nil,
+        guard failure.reason == .mailboxFull, !isLate, (try? await backoff.sleep()) != nil,
           message.request.expiry.map({ $0 > .now }) ?? true
         else { return self.endResending(message, failure) }
-        pause = min(pause * 2, Self.resendPauseMax)
       }
     }
   }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust
@@ -51,12 +52,7 @@ final class ProfileReloader: Sendable {
       await self.reloadProfile()
       ending.finish()
     }
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { for await _ in end {} }
-      group.addTask { try? await Task.sleep(for: Self.readTimeout) }
-      await group.next()
-      group.cancelAll()
-    }
+    try? await withTimeout(Self.readTimeout) { for await _ in end {} }
   }
 
   private func reloadProfile() async {

@@ -2,6 +2,7 @@
 
 internal import Links
 internal import Resolver
+internal import Support
 private import Synchronization
 internal import Trust
 
@@ -77,7 +78,7 @@ final class DNSBootstrap: Sendable {
   /// Returns the cached result, or waits for a lookup. Nil if the time limit is reached, the client ends or the task is
   /// cancelled.
   func ask(within limit: Duration?) async -> Answer? {
-    try? await nilOnTimeout(limit) { await self.ask() }
+    try? await withTimeout(limit) { await self.ask() }
   }
 
   private func ask() async -> Answer? {

@@ -8,6 +8,7 @@ internal import Logging
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -36,8 +37,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
   let addresses: @Sendable () async -> [NetworkAddress]?
   let logger: Logger
 
-  private static let initialRetryPause = Duration.milliseconds(250)
-  private static let retryPauseMax = Duration.seconds(10)
+  private static let retryBackoff: Backoff = Backoff(from: .milliseconds(250), to: .seconds(10))
   /// How often the credential file is checked. It may have been replaced by one with other addresses.
   private static let credentialFileCheckInterval = Duration.seconds(60)
   /// The second check comes sooner, because a commit of this process's previous run may still have been in flight.
@@ -48,13 +48,13 @@ struct AddressPublisher: ServiceLifecycle.Service {
   func run() async throws {
     await cancelWhenGracefulShutdown {
       let addresses = await self.addresses() ?? []
-      var (pause, lastError) = (Self.initialRetryPause, "")
+      var (backoff, lastError) = (Self.retryBackoff, "")
       var checkDelay = Self.secondCheckDelay
       while !Task.isCancelled {
         do {
           // Without addresses, keep the published ones.
           if !addresses.isEmpty { try await self.publish(addresses) }
-          (pause, lastError) = (Self.initialRetryPause, "")
+          (backoff, lastError) = (Self.retryBackoff, "")
           try await Task.sleep(for: checkDelay)
           checkDelay = Self.credentialFileCheckInterval
         } catch {
@@ -65,8 +65,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
               "the published address of this process cannot be checked or updated yet", metadata: ["error": "\(error)"]
             )
           }
-          try? await Task.sleep(for: pause)
-          pause = min(pause * 2, Self.retryPauseMax)
+          try? await backoff.sleep()
         }
       }
     }
@@ -108,11 +107,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
 
   /// Whether this member is confirmed to have applied all changes that were acknowledged before the call.
   private static func isCurrent(_ cluster: SectorCluster) async -> Bool {
-    let isConfirmed = try? await nilOnTimeout(Self.catchUpTimeout) { () async throws -> Bool? in
-      try await cluster.waitUntilCurrent()
-      return true
-    }
-    return isConfirmed ?? false
+    (try? await withTimeout(Self.catchUpTimeout) { try await cluster.waitUntilCurrent() }) != nil
   }
 
   /// Returns the record with the new addresses; nil when the present record has them already.

@@ -6,6 +6,7 @@ internal import Raft
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 

@@ -4,6 +4,7 @@ internal import Raft
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 private import Synchronization
 
 /// Keeps the streams to the other members open until all services that need them have ended.
@@ -59,17 +60,12 @@ struct LeadershipHandover: ServiceLifecycle.Service {
   static func handOverLeadership(_ replica: ReplicaDriver) async {
     let status = replica.status
     guard status.leadership.role == .leader, status.membership.voters.count > 1 else { return }
-    await withTaskGroup { group in
-      group.addTask {
-        _ = await replica.transferLeadership()
-        // The target has been asked to take over. This member still answers calls until the target has won.
-        for _ in 0..<40 where replica.status.leadership.role == .leader {
-          try? await Task.sleep(for: .milliseconds(10))
-        }
+    try? await withTimeout(Self.handoverTimeout) {
+      _ = await replica.transferLeadership()
+      // The target has been asked to take over. This member still answers calls until the target has won.
+      for _ in 0..<40 where replica.status.leadership.role == .leader {
+        try? await Task.sleep(for: .milliseconds(10))
       }
-      group.addTask { try? await Task.sleep(for: Self.handoverTimeout) }
-      await group.next()
-      group.cancelAll()
     }
   }
 }

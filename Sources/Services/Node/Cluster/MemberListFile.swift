@@ -3,6 +3,7 @@
 internal import FoundationEssentials
 internal import Logging
 internal import Sectors
+internal import Support
 private import Synchronization
 internal import Trust
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trust
 
 /// The latest recovery warrant that a process has received. It is stored before the process acts on it. So after a

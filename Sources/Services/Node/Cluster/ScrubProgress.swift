@@ -3,6 +3,7 @@
 internal import FoundationEssentials
 internal import SectorStore
 internal import Sectors
+internal import Support
 
 /// The progress of a process in verifying its store. Stored in a file next to the store, because it is only about this
 /// copy.

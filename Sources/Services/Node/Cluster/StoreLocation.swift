@@ -2,6 +2,7 @@
 
 internal import FoundationEssentials
 internal import SectorStore
+internal import Support
 
 /// The location of a node's store, and of a new one that replaces it when a snapshot is complete.
 struct StoreLocation: Sendable {

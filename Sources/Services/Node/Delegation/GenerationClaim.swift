@@ -8,6 +8,7 @@ internal import Logging
 internal import NIOPosix
 internal import SectorStore
 internal import Sectors
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust

@@ -5,6 +5,7 @@ internal import Inodes
 internal import Logging
 internal import NIOPosix
 internal import Sectors
+internal import Support
 internal import Trust
 
 /// Stores copies of the parent cluster's records on the node's disk, for the next start: see ``ParentCacheFile``. A

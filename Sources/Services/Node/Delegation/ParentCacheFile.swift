@@ -2,6 +2,7 @@
 
 internal import Filesystem
 internal import Inodes
+internal import Support
 internal import Trust
 
 /// The copies of the parent cluster's records that a process of a delegated directory stores on its disk:

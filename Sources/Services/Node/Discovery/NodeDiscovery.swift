@@ -6,6 +6,7 @@ internal import Inodes
 internal import Routes
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Trust
 
 /// The discovery of a node: it answers queries, asks other clusters, and confirms their principals.
@@ -125,5 +126,5 @@ enum SteadyClock {
   private static let start = ContinuousClock.now
 
   /// Nanoseconds since the first call, including the time that the machine sleeps.
-  static func nanoseconds() -> Int64 { (ContinuousClock.now - self.start).nanoseconds }
+  static func nanoseconds() -> Int64 { (ContinuousClock.now - self.start).wholeNanoseconds }
 }

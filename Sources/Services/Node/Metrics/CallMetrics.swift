@@ -2,6 +2,7 @@
 
 internal import CoreMetrics
 internal import GRPCCore
+internal import Support
 private import Synchronization
 internal import Telemetry
 internal import Transport
@@ -52,8 +53,7 @@ struct CallMetrics: CallObserver {
     func count(_ method: MethodDescriptor, status: String, since start: ContinuousClock.Instant) {
       let (timer, calls) = self.timerAndCounter(method, status: status)
       calls.increment()
-      let (seconds, attoseconds) = (ContinuousClock.now - start).components
-      timer.recordNanoseconds(seconds * 1_000_000_000 + attoseconds / 1_000_000_000)
+      timer.recordNanoseconds((ContinuousClock.now - start).wholeNanoseconds)
     }
 
     private func timerAndCounter(_ method: MethodDescriptor, status: String) -> (seconds: Timer, calls: Counter) {

@@ -2,6 +2,7 @@
 
 internal import FoundationEssentials
 private import Glibc
+internal import Support
 
 /// The unit `btnode@NAME`, with which systemd runs the process in `/var/lib/blocktree/NAME`, if the package is
 /// installed.

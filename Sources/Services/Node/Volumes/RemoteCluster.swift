@@ -6,6 +6,7 @@ internal import GRPCCore
 internal import Inodes
 internal import Links
 internal import Sectors
+internal import Support
 private import Synchronization
 internal import Traces
 internal import Transport
@@ -156,7 +157,7 @@ final class RemoteCluster: Sendable {
   /// Searches for the processes of the cluster. Returns whether there is a new one. If not, the known ones stay.
   func searchForNewProcesses() async -> Bool {
     let (processes, directory) = (self.processLookup, self.directory)
-    let found = try? await nilOnTimeout(Self.processSearchTimeout) { await processes(directory) }
+    let found = try? await withTimeout(Self.processSearchTimeout) { await processes(directory) }
     guard let found, !found.isEmpty else { return false }
     var places = ClusterEndpoints([])
     for process in found.prefix(Self.processesMax) where process.path.parent == directory {

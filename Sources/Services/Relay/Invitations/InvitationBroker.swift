@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 private import Synchronization
 package import Trust
 
@@ -104,15 +105,8 @@ package final class InvitationBroker: Sendable {
   /// - Throws: `MessageError`: `permissionDenied` when the invitation does not exist or is closed.
   package func ask(_ id: [UInt8], _ message: InvitationMessage) async throws -> InvitationMessage {
     let call = try self.beginCall(id)
-    return try await withThrowingTaskGroup(of: InvitationMessage.self) { group in
-      group.addTask { try await self.waitForAnswer(to: call, id, message) }
-      group.addTask { [patience = self.limits.answerTimeout] in
-        try await Task.sleep(for: patience)
-        throw MessageError.expired
-      }
-      defer { group.cancelAll() }
-      guard let answer = try await group.next() else { throw MessageError.expired }
-      return answer
+    return try await withTimeout(self.limits.answerTimeout, throwing: MessageError.expired) {
+      try await self.waitForAnswer(to: call, id, message)
     }
   }
 

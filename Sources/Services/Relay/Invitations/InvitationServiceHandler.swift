@@ -3,6 +3,7 @@
 package import BlocktreeSchema
 internal import FoundationEssentials
 package import GRPCCore
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 package import Trust
@@ -99,22 +100,14 @@ package struct InvitationServiceHandler: Blocktree_V1_InvitationService.SimpleSe
         $0.opened.process = self.own.description
         $0.opened.addresses = addresses.prefix(NetworkAddress.countMax).map(\.description)
       })
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask {
-        for await question in opened.invitation.questions {
-          try await response.write(
-            .with {
-              $0.call.call = question.call
-              $0.call.message = question.message.message
-            })
-        }
+    try await withTimeout(opened.lifetime, throwing: MessageError.expired) {
+      for await question in opened.invitation.questions {
+        try await response.write(
+          .with {
+            $0.call.call = question.call
+            $0.call.message = question.message.message
+          })
       }
-      group.addTask {
-        try await Task.sleep(for: opened.lifetime)
-        throw MessageError.expired
-      }
-      defer { group.cancelAll() }
-      try await group.next()
     }
   }
 

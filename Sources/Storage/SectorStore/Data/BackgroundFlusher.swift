@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// A thread for work that would otherwise delay the log, done early and in small steps. It may wait for the disk.
 ///
 /// Mainly, it asks the disk to write the blocks of small changes soon after the writing thread has put them into their

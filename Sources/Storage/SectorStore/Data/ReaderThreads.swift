@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// Threads for reads that wait for the disk.
 final class ReaderThreads: Sendable {
   private struct Jobs: Sendable {

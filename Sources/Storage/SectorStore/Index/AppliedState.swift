@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// The result of all applied entries, and the data needed to read it: layers over the index, pinned versions,
 /// superseded blocks. Protected by the store's lock; performs no I/O.
 struct AppliedState: Sendable {

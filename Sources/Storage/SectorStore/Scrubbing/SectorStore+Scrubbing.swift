@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Synchronization
 
 /// Jobs for the scrubbing thread, which exists only while there are jobs.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Support
 private import Synchronization
 
 /// No process of the domain can be reached.
@@ -11,7 +12,7 @@ struct DomainUnreachable: Error {}
 /// Checks this with a call: when an operation takes long, when an operation has failed for lack of a connection, and
 /// after 30 seconds without an answer. While no process can be reached, repeats the check every second.
 package final class DomainReachability: Sendable {
-  private struct State {
+  private struct State: StateWithWaiters {
     var isReachable = true
     /// When `isReachable` changed last.
     var since = Timestamp.now
@@ -22,6 +23,7 @@ package final class DomainReachability: Sendable {
     var lastResultTime = ContinuousClock.now
     /// The running check, which several callers can await.
     var check: Task<Bool, Never>?
+    var lastWaiterID: UInt64 = 0
     var waiters: [UInt64: CheckedContinuation<Void, Never>] = [:]
   }
 
@@ -139,21 +141,6 @@ package final class DomainReachability: Sendable {
 
   /// Returns when no process can be reached, or when the task is cancelled.
   private func waitUntilUnreachable() async {
-    let number = self.state.withLock { state in
-      state.lastNumber += 1
-      return state.lastNumber
-    }
-    await withTaskCancellationHandler {
-      await withCheckedContinuation { waiter in
-        let isOver = self.state.withLock { state in
-          if !state.isReachable || Task.isCancelled { return true }
-          state.waiters[number] = waiter
-          return false
-        }
-        if isOver { waiter.resume() }
-      }
-    } onCancel: {
-      self.state.withLock { $0.waiters.removeValue(forKey: number) }?.resume()
-    }
+    await self.state.wait { !$0.isReachable }
   }
 }

@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
+internal import Support
 
 /// An open file of an ``OfflineStore``. Closes the file when this object is released.
 final class OfflineDescriptor: Sendable {
@@ -39,16 +40,7 @@ final class OfflineDescriptor: Sendable {
   }
 
   func write(_ bytes: [UInt8], at offset: UInt64) throws {
-    try bytes.withUnsafeBytes { buffer in
-      var done = 0
-      while done < buffer.count {
-        let rest = UnsafeRawBufferPointer(rebasing: buffer[done...])
-        let part = pwrite(self.descriptor, rest.baseAddress, rest.count, off_t(offset) + off_t(done))
-        if part < 0, errno == EINTR { continue }
-        guard part > 0 else { throw self.failure }
-        done += part
-      }
-    }
+    guard writeAll(bytes, to: self.descriptor, at: Int(offset)) else { throw self.failure }
   }
 
   func truncate(to byteCount: UInt64) throws {

@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 private import Glibc
+internal import Support
 private import Synchronization
 package import Trust
 
@@ -194,24 +195,21 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     _ path: TreePath, _ report: @escaping @Sendable ([WatchEvent]) async throws -> Void
   ) async throws {
     let id = try await self.live.describe(PathAndFileID(path)).id
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { try await self.watch(path, report) }
-      group.addTask {
-        var permissions = PermissionsAbove()
-        _ = await permissions.update(above: path, in: self.live)
-        while true {
-          try await Task.sleep(for: self.rootCheckInterval)
-          guard self.reachability.isReachable else { continue }
-          if await permissions.update(above: path, in: self.live) { self.addScan(of: path) }
-          do {
-            guard try await self.live.describe(PathAndFileID(path)).id == id else { throw RootReplaced() }
-          } catch let error as BlocktreeError where !Self.isRefusal(error) {
-            // The watch handles lost connections itself.
-          }
+    try await race {
+      try await self.watch(path, report)
+    } against: {
+      var permissions = PermissionsAbove()
+      _ = await permissions.update(above: path, in: self.live)
+      while true {
+        try await Task.sleep(for: self.rootCheckInterval)
+        guard self.reachability.isReachable else { continue }
+        if await permissions.update(above: path, in: self.live) { self.addScan(of: path) }
+        do {
+          guard try await self.live.describe(PathAndFileID(path)).id == id else { throw RootReplaced() }
+        } catch let error as BlocktreeError where !Self.isRefusal(error) {
+          // The watch handles lost connections itself.
         }
       }
-      defer { group.cancelAll() }
-      try await group.next()
     }
   }
 

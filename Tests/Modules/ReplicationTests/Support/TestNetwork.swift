@@ -3,6 +3,7 @@
 import Raft
 import Replication
 import SectorStore
+import Support
 import TestSupport
 
 /// A network between the drivers of one process. Two threads deliver messages, possibly late, twice, out of order or

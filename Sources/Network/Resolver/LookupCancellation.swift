@@ -4,34 +4,6 @@ private import CAres
 private import Glibc
 internal import Synchronization
 
-/// Starts threads outside the cooperative pool, because a lookup blocks in `poll`.
-enum LookupThread {
-  private final class ClosureBox: Sendable {
-    let body: @Sendable () -> Void
-    init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-  }
-
-  /// Returns false if the system cannot start another thread.
-  static func start(_ body: @escaping @Sendable () -> Void) -> Bool {
-    var attributes = pthread_attr_t()
-    pthread_attr_init(&attributes)
-    pthread_attr_setdetachstate(&attributes, CInt(PTHREAD_CREATE_DETACHED))
-    defer { pthread_attr_destroy(&attributes) }
-    // Released by the thread, or here if it does not start.
-    let start = Unmanaged.passRetained(ClosureBox(body))
-    var thread = pthread_t()
-    let code = pthread_create(
-      &thread, &attributes,
-      { argument in
-        guard let argument else { return nil }
-        Unmanaged<ClosureBox>.fromOpaque(argument).takeRetainedValue().body()
-        return nil
-      }, start.toOpaque())
-    if code != 0 { start.release() }
-    return code == 0
-  }
-}
-
 /// Wakes the thread of a lookup from `poll`, so that it ends.
 final class LookupCancellation: Sendable {
   /// An eventfd, which becomes readable on cancellation.
