@@ -11,7 +11,7 @@ import Testing
 
 @Suite("Failover of a client", .timeLimit(.minutes(15)))
 struct FailoverTests {
-  private static let content: [UInt8] = (0..<(9 << 20)).map { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 11) }
+  private static let content: [UInt8] = makeBytes(9 << 20) { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 11) }
 
   private func write(_ content: [UInt8], _ name: String, in directory: String) throws -> String {
     let path = "\(directory)/\(name)"

@@ -101,7 +101,7 @@ struct RoutedClientTests {
 
   @Test("Uploads and downloads follow redirects, even if the source can be read only once")
   func transfers() async throws {
-    let content = (0..<(3 << 20)).map { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 11) }
+    let content = makeBytes(3 << 20) { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 11) }
     try await self.withTwoClusters { root, site in
       try await withDirectory { directory in
         try Data(content).write(to: URL(fileURLWithPath: "\(directory)/source"))
@@ -304,7 +304,7 @@ struct RoutedClientTests {
       root.state.withLock { state in state.redirect = { $0 == "/link/x" ? redirect : nil } }
       try await root.withClient(knowing: [0]) { client in
         // Like a pipe: data that was read is gone.
-        let rest = Mutex((0..<(2 << 20)).map { UInt8(truncatingIfNeeded: $0 >> 8) }[...])
+        let rest = Mutex(makeBytes(2 << 20) { UInt8(truncatingIfNeeded: $0 >> 8) }[...])
         let content = rest.withLock { Array($0) }
         _ = try await client.write(to: "/link/x") { file in
           while true {

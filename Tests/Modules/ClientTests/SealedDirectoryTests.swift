@@ -24,7 +24,7 @@ struct SealedDirectoryTests {
   private func path(_ text: String) throws -> TreePath { try TreePath(parsing: "/proj" + text) }
 
   private func bytes(_ count: Int, _ random: inout SeededRandom) -> [UInt8] {
-    (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &random) }
+    makeBytes(count) { _ in UInt8(truncatingIfNeeded: random.next()) }
   }
 
   /// Stores /proj/sub/file and a link next to it.

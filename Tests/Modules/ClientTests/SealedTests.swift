@@ -18,7 +18,7 @@ struct SealedTests {
   ) async throws { try await SealedScene.with(members: members, acceptor: acceptor, body) }
 
   private func bytes(_ count: Int, _ random: inout SeededRandom) -> [UInt8] {
-    (0..<count).map { _ in UInt8.random(in: .min ... .max, using: &random) }
+    makeBytes(count) { _ in UInt8(truncatingIfNeeded: random.next()) }
   }
 
   @Test("Files of any size below the key's directory are decrypted by the client")

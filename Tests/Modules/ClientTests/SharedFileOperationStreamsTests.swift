@@ -101,7 +101,7 @@ struct SharedFileOperationStreamsTests {
   @Test("Cancelling a client with open files ends at once")
   func cancelled() async throws {
     try await MockCluster.run(1) { cluster in
-      for number in 0..<20 {
+      for number in 0..<usually(5, soak: 20) {
         let task = Task {
           try await cluster.withClient(knowing: [0]) { client in
             try await client.withOpenFile("/file\(number)", writes: true) { file in

@@ -4,6 +4,7 @@ import Inodes
 import Sectors
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -41,7 +42,7 @@ struct FileToTrashTests {
 
   @Test("Concurrent readers and replacers always find a file")
   func reading() async throws {
-    try await self.replacing(rounds: 300) { filesystem, _ in
+    try await self.replacing(rounds: usually(60, soak: 300)) { filesystem, _ in
       for _ in 0..<5 {
         let data = try await filesystem.get("/f")
         #expect(data.count == 1)
@@ -53,7 +54,7 @@ struct FileToTrashTests {
 
   @Test("Writing in place, setting attributes and linking always find a file")
   func changing() async throws {
-    try await self.replacing(rounds: 150) { filesystem, round in
+    try await self.replacing(rounds: usually(40, soak: 150)) { filesystem, round in
       _ = try await filesystem.write([1], to: path("/f"), at: 0, filesystem.asOwner)
       _ = try await filesystem.truncate(path("/f"), to: 1, filesystem.asOwner)
       var change = AttributeChange()

@@ -8,6 +8,7 @@ import SectorStore
 import Sectors
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -22,7 +23,7 @@ struct FileTests {
   @Test("A file returns what was written, also after a restart", arguments: [4_096, 16_384])
   func roundTrip(sectorSize: Int) async throws {
     try await InProcessDomain.with(sectorSize: sectorSize) { domain in
-      let contents = Self.sizes.map { size in (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ size) } }
+      let contents = Self.sizes.map { size in makeBytes(size) { UInt8(truncatingIfNeeded: $0 &* 31 &+ size) } }
       try await domain.withFilesystem { (filesystem: Filesystem) async throws in
         for (size, data) in zip(Self.sizes, contents) {
           let info = try await filesystem.put("/file-\(size)", data)
@@ -44,7 +45,7 @@ struct FileTests {
   func addition(size: Int) async throws {
     try await InProcessDomain.withTwoFilesystems {
       (_: InProcessDomain, one: Filesystem, other: Filesystem) async throws in
-      var expected = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31) }
+      var expected = makeBytes(size) { UInt8(truncatingIfNeeded: $0 &* 31) }
       try await one.put("/f", expected)
       for (filesystem, gap) in [(other, 0), (one, 0), (other, 300_000)] {
         let more = [UInt8](repeating: 7, count: 8_192)
@@ -691,7 +692,7 @@ struct DamageTests {
   @Test("A damaged sector or tree node is reported with file and offset, and the rest stays readable")
   func sectors() async throws {
     try await InProcessDomain.with { domain in
-      let data = (0..<400_000).map { UInt8(truncatingIfNeeded: $0 / 3) }
+      let data = makeBytes(400_000) { UInt8(truncatingIfNeeded: $0 / 3) }
       var seals: [(index: UInt64, bytes: [UInt8])] = []
       var node: [UInt8] = []
       var file = FileID.rootDirectory

@@ -6,6 +6,7 @@ import Sectors
 import Synchronization
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -86,7 +87,7 @@ struct KeyUsageLimitTests {
       try await domain.withGroup { group in
         // A piece has 512 sectors, so each key is used for two pieces.
         let filesystem = try await domain.filesystem(group, wear: KeyUsageLimit(uploadSectorsMax: 1_024) { .max })
-        let content = (0..<(11 << 20) + 77).map { UInt8(truncatingIfNeeded: $0 / 4_099) }
+        let content = makeBytes((11 << 20) + 77) { UInt8(truncatingIfNeeded: $0 / 4_099) }
         try await filesystem.put("/long", content)
         let record = try await filesystem.record("/long")
         #expect(record.content.part.keyEpoch == 3)

@@ -339,7 +339,7 @@ struct RevocationTests {
       try await filesystem.put("/a", [])
       _ = try await filesystem.truncate(path("/a"), to: 40 << 20, filesystem.asOwner)
       var generator = SeededRandom(seed: 5)
-      let data = (0..<(3 << 20)).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
+      let data = makeBytes(3 << 20) { _ in UInt8(truncatingIfNeeded: generator.next()) }
       for (number, start) in stride(from: 0, to: data.count, by: 1 << 20).enumerated() {
         _ = try await filesystem.write(
           data[start..<start + (1 << 20)], to: path("/a"), at: UInt64(10 << 20) + UInt64(number << 20) + 77,

@@ -69,7 +69,7 @@ private struct Model {
 struct ModelTests {
   @Test(
     "The filesystem behaves like a tree in memory, through restarts, with small and large directories",
-    arguments: Seeds.random(2), [Filesystem.defaultFormat1NameCountMax, 1])
+    arguments: Seeds.random(usually(1, soak: 2)), [Filesystem.defaultFormat1NameCountMax, 1])
   func model(seed: UInt64, format1NameCountMax: Int) async throws {
     var random = SeededRandom(seed: seed)
     var steps: [String] = []
@@ -91,7 +91,7 @@ struct ModelTests {
             let step = Int.random(in: 0..<13, using: &random)
             let size = [0, 1, 4_096, 5_000, 20_000, 300_000].randomElement(using: &random) ?? 0
             let offset = [0, 100, 4_095, 4_096, 17_000].randomElement(using: &random) ?? 0
-            let data = (0..<size).map { UInt8(truncatingIfNeeded: $0 &+ step) }
+            let data = makeBytes(size) { UInt8(truncatingIfNeeded: $0 &+ step) }
             steps.append("\(step) \(path) \(other) \(size) \(offset)")
             let (expected, done) = await Self.perform(step, path, other, data, offset, &model, filesystem)
             #expect(expected == done, "seed \(seed), step \(steps.count): \(steps.last ?? "")")

@@ -214,7 +214,7 @@ struct PermissionModelTests {
     return ids
   }
 
-  @Test("Random access rules give the same permissions as a simple model", arguments: Seeds.random(6))
+  @Test("Random access rules give the same permissions as a simple model", arguments: Seeds.random(usually(2, soak: 6)))
   func model(seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
@@ -299,7 +299,9 @@ struct PermissionModelTests {
     return changes
   }
 
-  @Test("Permissions for attributes equal the model's by path, by id, and for open files", arguments: Seeds.random(6))
+  @Test(
+    "Permissions for attributes equal the model's by path, by id, and for open files",
+    arguments: Seeds.random(usually(2, soak: 6)))
   func attributes(seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
@@ -414,7 +416,8 @@ struct PermissionModelTests {
     }
   }
 
-  @Test("Callers cannot find out whether a name exists in a closed directory", arguments: Seeds.random(4))
+  @Test(
+    "Callers cannot find out whether a name exists in a closed directory", arguments: Seeds.random(usually(2, soak: 4)))
   func closed(seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in

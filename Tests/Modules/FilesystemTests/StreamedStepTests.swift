@@ -8,6 +8,7 @@ import SwiftProtobuf
 import Synchronization
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -67,7 +68,7 @@ struct StreamedStepTests {
     arguments: [0, 1, 300_000, Filesystem.openFileWriteByteCountMax])
   func step(byteCount: Int) async throws {
     try await Self.with { process, file, session in
-      let bytes = (0..<byteCount).map { UInt8(truncatingIfNeeded: $0 / 251) }
+      let bytes = makeBytes(byteCount) { UInt8(truncatingIfNeeded: $0 / 251) }
       for _ in 1...2 {
         let size = try await Self.write(bytes, in: process) {
           $0.openFile = file

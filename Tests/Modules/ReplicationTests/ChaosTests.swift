@@ -14,7 +14,8 @@ import Testing
 struct ChaosTests {
   /// A seed repeats the faults of a run. Thread scheduling is not repeated, so a failure may need several runs to show
   /// again.
-  @Test("Acknowledged changes survive, and each operation is applied once", arguments: Seeds.random(2))
+  @Test(
+    "Acknowledged changes survive, and each operation is applied once", arguments: Seeds.random(usually(1, soak: 2)))
   func chaos(seed: UInt64) async throws {
     let problems = try await ChaosRun(seed: seed).run()
     #expect(problems.isEmpty, Seeds.again(seed))

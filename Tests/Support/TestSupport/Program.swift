@@ -170,16 +170,18 @@ package final class Program: Sendable {
   /// Closes the standard input, and waits until the program ends. Kills it after `limit`.
   package func end(within limit: Duration = Program.patience) async throws -> End {
     try? self.input.close()
-    let deadline = ContinuousClock.now + limit
+    let start = ContinuousClock.now
     while true {
       if let status = self.status { return End(status: status, bytes: self.output, errors: self.errors) }
-      try await self.pause(deadline)
+      try await self.pause(since: start, limit: limit)
     }
   }
 
-  private func pause(_ deadline: ContinuousClock.Instant) async throws {
-    if ContinuousClock.now > deadline { self.signal(SIGKILL) }
-    try await Task.sleep(for: .milliseconds(2))
+  private func pause(since start: ContinuousClock.Instant, limit: Duration) async throws {
+    let waited = ContinuousClock.now - start
+    if waited > limit { self.signal(SIGKILL) }
+    // Poll less often as time goes on: each wake-up takes processor time from the program.
+    try await Task.sleep(for: min(.milliseconds(2) + waited / 20, .milliseconds(25)))
   }
 
   // MARK: Output
@@ -194,13 +196,13 @@ package final class Program: Sendable {
 
   /// The next line of output; nil if the program has ended without another one. Kills the program after ``patience``.
   package func line() async throws -> String? {
-    let deadline = ContinuousClock.now + Self.patience
+    let start = ContinuousClock.now
     while true {
       // Check this first: the program may print a line and end in between.
       let hasEnded = !self.isRunning
       if let line = self.takeLine() { return line }
       if hasEnded { return nil }
-      try await self.pause(deadline)
+      try await self.pause(since: start, limit: Self.patience)
     }
   }
 

@@ -11,7 +11,7 @@ package enum Seeds {
   static let variable = "BLOCKTREE_SEED"
 
   static let wanted = ProcessInfo.processInfo.environment[Self.variable].flatMap { UInt64($0) }
-  private static let factor = ProcessInfo.processInfo.environment["BLOCKTREE_SOAK"].flatMap { Int($0) } ?? 1
+  private static let factor = Soak.factor ?? 1
 
   /// The numbers from 1, which are the same in each run.
   package static func first(_ count: Int) -> [UInt64] {

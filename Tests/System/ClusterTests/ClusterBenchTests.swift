@@ -91,7 +91,7 @@ struct ClusterBenchTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
   }
 
-  @Test("the benchmark measures a watch at the leader and at another member")
+  @Test("the benchmark measures a watch at the leader and at another member", .soak)
   func watch() async throws {
     let report = try await BenchReport.ofQuickRun(["cluster", "--peer", "blocktree", "--only", "files"])
     for name in ["watch.p50", "watch.p99", "watch.follower.p50", "watch.follower.p99"] {
@@ -99,7 +99,7 @@ struct ClusterBenchTests {
     }
   }
 
-  @Test("the benchmark compares a large directory with a small one")
+  @Test("the benchmark compares a large directory with a small one", .soak)
   func directories() async throws {
     let report = try await BenchReport.ofQuickRun(["directories"])
     for size in ["small", "large"] {
@@ -117,7 +117,7 @@ struct ClusterBenchTests {
     #expect(try row.ratio?.median == report.values("change.1.large")[0] / report.values("change.1.small")[0])
   }
 
-  @Test("the benchmark measures failover with and without leases")
+  @Test("the benchmark measures failover with and without leases", .soak)
   func leases() async throws {
     // An election before the kill ends all leases.
     let report = try await BenchReport.ofQuickRun(["leases"], repeatingAfter: "lost its lease before the leader")
@@ -125,7 +125,7 @@ struct ClusterBenchTests {
     #expect(report.rows.count == 2 && report.rows.allSatisfy { $0.ratio != nil })
   }
 
-  @Test("the benchmark prints its results, and fails, when a member does not stop")
+  @Test("the benchmark prints its results, and fails, when a member does not stop", .soak)
   func memberStays() async throws {
     let scratch = try Scratch()
     let node = "\(scratch.path)/stays"
@@ -177,7 +177,7 @@ struct ReadRoutesBenchTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
   }
 
-  @Test("the benchmark measures reads over a relay, and messages on a busy machine, and leaves no files behind")
+  @Test("the benchmark measures reads over a relay, and messages on a busy machine, and leaves no files behind", .soak)
   func relay() async throws {
     let scratch = try Scratch()
     let results = try Scratch()
@@ -219,7 +219,7 @@ struct MountBenchTests {
     return try await Program.run("unshare", ["--user", "true"]).status == 0
   }
 
-  @Test("the benchmark compares a mounted directory with a folder on the disk, and leaves no files behind")
+  @Test("the benchmark compares a mounted directory with a folder on the disk, and leaves no files behind", .soak)
   func quick() async throws {
     let mounts = ["mount", "unleased", "cached"]
     let report = try await Self.measure(["disk", "async"] + mounts)
@@ -232,7 +232,7 @@ struct MountBenchTests {
   }
 
   @Test(
-    "the benchmark compares a mounted directory with sshfs",
+    "the benchmark compares a mounted directory with sshfs", .soak,
     .enabled("It needs sshfs, user namespaces, and 'scripts/install-program openssh-server sshd'.") {
       try await MountBenchTests.canRunSSHFS()
     })

@@ -21,7 +21,7 @@ struct ClusterDiskTests {
 
   @Test(
     "a cluster goes on while one member's disk is full, and that member recovers when space is free again",
-    arguments: Part.allCases)
+    arguments: usually([.leads], soak: Part.allCases))
   func fullDisk(_ part: Part) async throws {
     let random = SeededRandom(for: "full disk, \(part)")
     try await Self.underLoad(part, seed: random.seed) { cluster, load in
@@ -53,7 +53,7 @@ struct ClusterDiskTests {
       try await cluster.btrpc("trash", "keep", "/", "30d")
       let files = LargeFiles(cluster)
       // More than the disk can hold.
-      let count = 2 * TestDisk.usualBytes >> 20
+      let count = usually(1, soak: 2) * (TestDisk.usualBytes >> 20) + 1
       try await files.writeAndDiscard(count)
       let names = try await cluster.withClient { try await $0.trash(of: "/").compactMap(\.trash?.originalName) }
       #expect(names.contains("large-\(count - 1)") && !names.contains("large-0"), "\(names.count)")
@@ -62,12 +62,12 @@ struct ClusterDiskTests {
 
   @Test(
     "a cluster replaces a leader whose disk hangs, goes on without such a follower, and takes both back",
-    arguments: Part.allCases)
+    arguments: usually([.leads], soak: Part.allCases))
   func hungDisk(_ part: Part) async throws {
     var random = SeededRandom(for: "hung disk, \(part)")
     try await Self.underLoad(part, seed: random.seed) { cluster, load in
       let disk = try cluster.disk(of: Self.member)
-      for _ in 0..<2 {
+      for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
         if part == .leads { try await cluster.transferLeadership(to: Self.member) }
         try await disk.freeze()
@@ -127,7 +127,7 @@ private final class LargeFiles {
   private static func path(_ number: Int) -> String { "/large-\(number)" }
   private static func contents(_ number: Int) -> [UInt8] {
     // Each word contains the number of its file, and its own index.
-    (0..<(1 << 17)).map { UInt64(number) << 32 | UInt64($0) }.withUnsafeBytes { Array($0) }
+    makeBytes(1 << 20) { UInt8(truncatingIfNeeded: (number &<< 32 | $0 / 8) &>> ($0 % 8 * 8)) }
   }
 
   /// Writes another file. A leader without free space refuses, and hands leadership over.

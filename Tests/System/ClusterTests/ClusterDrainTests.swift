@@ -49,7 +49,7 @@ struct ClusterDrainTests {
     try await DaemonCluster.with(3) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       let site = try await cluster.add(3, to: "/site")
-      let large = (0..<(2 << 20)).map { _ in UInt8.random(in: 0...255, using: &random) }
+      let large = makeBytes(2 << 20) { _ in UInt8(truncatingIfNeeded: random.next()) }
       try await cluster.withClient { client in
         try await client.makeDirectory("/site/d")
         try await client.write(large, to: "/site/d/large")

@@ -115,7 +115,8 @@ struct DelegatedClusterTests {
         // Files whose last operation has an unknown outcome.
         var unsettled: Set<String> = []
         var number = 0
-        for round in 0..<4 {
+        let roundCount = usually(2, soak: 4)
+        for round in 0..<roundCount {
           let directory = round.isMultiple(of: 2) ? "/site" : nil
           let victim = try await cluster.leader(of: directory)
           let begun = number
@@ -158,7 +159,7 @@ struct DelegatedClusterTests {
           names.insert("/site/\(entry.name)")
         }
         #expect(names.subtracting(unsettled) == Set(expected.keys))
-        #expect(unsettled.count <= 2 * 4, "at most one for each process that was killed")
+        #expect(unsettled.count <= 2 * roundCount, "at most one for each process that was killed")
         for (name, bytes) in expected { #expect(try await client.readAll(name).bytes == bytes, "\(name)") }
       }
     }

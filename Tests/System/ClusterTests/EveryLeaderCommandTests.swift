@@ -185,14 +185,15 @@ struct EveryLeaderCommandTests {
       """#),
   ]
 
-  @Test("each command works while each member of a cluster leads in turn")
+  @Test("each command works no matter which member leads")
   func commands() async throws {
     #expect(try await Self.allCommands().sorted() == Self.cases.flatMap(\.commands).sorted())
     let scratch = try Scratch()
     let mounts = try await MountedFolder.isPossible() ? "yes" : ""
     try await DaemonCluster.with(3) { cluster in
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
-      for (number, leader) in cluster.members.enumerated() {
+      // The last member is the hardest case, because the profile names it last.
+      for (number, leader) in cluster.members.suffix(usually(1, soak: 3)).enumerated() {
         for entry in Self.cases {
           try await cluster.transferLeadership(to: leader)
           let end = try await shell.run(

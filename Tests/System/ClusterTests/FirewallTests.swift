@@ -58,18 +58,18 @@ struct FirewallTests {
     "files and messages reach a site through firewalls and routers on either side",
     arguments: [
       Case(target: .firewalled, caller: .open, way: "relayed"),
-      Case(target: .translated(1), caller: .open, way: "relayed"),
       Case(target: .open, caller: .translated(1), way: "accepted"),
-      Case(target: .translated(1), caller: .translated(1), way: "relayed"),
       Case(target: .translated(2), caller: .translated(2), way: "relayed"),
-    ])
+      Case(target: .translated(1), caller: .open, way: "relayed"),
+      Case(target: .translated(1), caller: .translated(1), way: "relayed"),
+    ].prefix(usually(3, soak: .max)))
   func reaches(_ placement: Case) async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 2, [1: placement.target, 2: placement.caller]) { cluster in
       let site = try await Self.addSite(cluster)
       let place = cluster.reservePlace()
       let scratch = try Scratch()
       let file = "\(scratch.path)/file"
-      let bytes = (0..<(3 << 20)).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 9) }
+      let bytes = makeBytes(3 << 20) { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 9) }
       try Data(bytes).write(to: URL(filePath: file))
       try await eventually("a file is stored by the site") {
         (try? await cluster.btrpc(at: place, "put", file, "/site/file")) != nil
@@ -100,7 +100,7 @@ struct FirewallTests {
 
   @Test(
     "a cluster adds a member that no process can dial, and goes on with it",
-    arguments: [Namespaces.Placement.firewalled, .translated(1)])
+    arguments: usually([.translated(1)], soak: [Namespaces.Placement.firewalled, .translated(1)]))
   func member(_ placement: Namespaces.Placement) async throws {
     try await DaemonCluster.with(2, on: .namespaces, spare: 2, [2: placement]) { cluster in
       let hidden = try await cluster.add()
@@ -136,7 +136,8 @@ struct FirewallTests {
 
   @Test(
     "a site adds a second process that no process can dial, and stays reachable",
-    arguments: [[1: Namespaces.Placement.firewalled, 2: .firewalled], [1: .translated(1), 2: .beside(1)]])
+    arguments: [[1: Namespaces.Placement.firewalled, 2: .firewalled], [1: .translated(1), 2: .beside(1)]].suffix(
+      usually(1, soak: .max)))
   func secondHiddenProcess(_ placements: [Int: Namespaces.Placement]) async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 3, placements) { cluster in
       _ = try await Self.addSite(cluster)

@@ -5,29 +5,18 @@ import TestSupport
 import Testing
 
 /// Runs the tests of `Sources/Clients/go`, which start clusters of their own, with the built programs.
-@Suite("The Go package", .serialized, .timeLimit(.minutes(15)), .timed)
+@Suite("The Go package", .timeLimit(.minutes(15)), .timed)
 struct GoPackageTests {
-  static let tests = [
-    "TestFiles", "TestOptions", "TestRedirects", "TestCredentials", "TestServices", "TestChosenAddress",
-    "TestUnusableProfiles", "TestUnreachableProcesses", "TestRedirectText", "TestExamples", "TestFS",
-    "TestLockMovesToAnotherProcess", "TestLockSurvivesLostAnswers", "TestLostLocksAreReported", "TestLongCallsOverflow",
-    "TestRefusedRetries", "TestAnnouncedLength", "TestRepeatedSources", "TestUploadEnds", "TestWatch",
-    "TestErrorsThatEndAWatch", "TestWatchedPathsAfterSymbolicLinks",
-  ]
-
   private static let package = "example.org/blocktree"
 
-  @Test("the Go package passes its test", arguments: tests)
-  func test(name: String) async throws {
-    let end = try await Self.go("test", "-count=1", "-timeout=14m", "-v", "-run", "^\(name)$", Self.package)
+  @Test("the Go package passes all its tests")
+  func tests() async throws {
+    let end = try await Self.go("test", "-count=1", "-timeout=14m", "-v", Self.package)
     // A skipped test proves nothing.
-    #expect(end.status == 0 && end.output.contains("--- PASS: \(name) "), "\(end)")
-  }
-
-  @Test("this suite runs all tests of the Go package")
-  func complete() async throws {
-    let end = try await Self.go("test", "-list", ".", Self.package)
-    #expect(end.status == 0 && Set(end.lines.filter { $0.hasPrefix("Test") }) == Set(Self.tests), "\(end)")
+    let results = end.lines.filter { $0.hasPrefix("--- ") }
+    #expect(
+      end.status == 0 && !results.isEmpty && results.allSatisfy { $0.hasPrefix("--- PASS: ") },
+      "\(end.output)\(end.errors)")
   }
 
   @Test("the Go programs in the manual are those that are tested", arguments: ["letter", "shout"])

@@ -36,17 +36,21 @@ struct LargeDirectoryTests {
     return try /"directoryFormat" ?: ?([0-9]+)/.firstMatch(in: description).flatMap { Int($0.1) }
   }
 
-  @Test("a directory that grows beyond 10,000 names is converted while leaders are killed, and keeps all names")
+  @Test("a directory that grows large is converted while leaders are killed, and keeps all names")
   func conversion() async throws {
-    try await DaemonCluster.with(3) { cluster in
+    let limit = usually(1_000, soak: 10_000)
+    let tenth = [
+      "BLOCKTREE_INJECTED_SMALL_DIRECTORY_NAMES": "1000", "BLOCKTREE_INJECTED_CONVERTED_BYTES_PER_COMMIT": "52000",
+    ]
+    try await DaemonCluster.with(3, settings: usually(tenth, soak: [:])) { cluster in
       _ = try await cluster.withClient { client in
         try await client.makeDirectory(Self.directory)
         return try await client.cluster.raiseFormatLevel()
       }
-      try await Self.create(0..<10_000, in: cluster)
+      try await Self.create(0..<limit, in: cluster)
       #expect(try await Self.format(in: cluster) == 1)
       // Each of these changes moves a part of the names.
-      var number = 10_000
+      var number = limit
       for _ in 0..<3 {
         try await Self.create(number..<number + 5, in: cluster)
         number += 5

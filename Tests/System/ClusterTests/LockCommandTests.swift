@@ -53,7 +53,9 @@ struct LockCommandTests {
     return (mask.flatMap { UInt64($0.1, radix: 16) } ?? 0) & (1 << UInt64(signal - 1)) != 0
   }
 
-  @Test("the command keeps its lock while one member after the other is stopped", arguments: [false, true])
+  @Test(
+    "the command keeps its lock while one member after the other is stopped",
+    arguments: usually([false], soak: [false, true]))
   func stops(shared: Bool) async throws {
     try await DaemonCluster.with(3) { cluster in
       _ = try await cluster.withClient { try await $0.write([UInt8](), to: Self.path) }

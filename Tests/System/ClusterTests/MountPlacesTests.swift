@@ -26,7 +26,7 @@ struct MountPlacesTests {
   @Test("both mounts stay one folder, and lose nothing, when the leader is killed")
   func killLeader() async throws {
     try await Self.withFolders { cluster, one, other in
-      for job in ["append", "flock", "sqlite"] {
+      for job in usually(["sqlite"], soak: ["append", "flock", "sqlite"]) {
         try await Self.awaitLeases(in: cluster, of: [one, other])
         async let end = MountJobs.twoFolders.run(job, in: one, other)
         let leader = try await cluster.leader()

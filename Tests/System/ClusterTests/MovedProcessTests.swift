@@ -33,7 +33,9 @@ struct MovedProcessTests {
     try await eventually("the tree says where it is") { try await self.published(member, cluster) == [address] }
   }
 
-  @Test("members and clients find a process that has moved, whether it led or not", arguments: [true, false])
+  @Test(
+    "members and clients find a process that has moved, whether it led or not",
+    arguments: usually([true], soak: [true, false]))
   func moved(led: Bool) async throws {
     try await DaemonCluster.with(3) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/before") }

@@ -7,14 +7,14 @@ import Testing
 
 @Suite("A cluster of one process", .timeLimit(.minutes(15)), .timed)
 struct OneProcessTests {
-  @Test("a single process loses no acknowledged change when it is killed under load, again and again")
+  @Test("a single process loses no acknowledged change when it is killed under load")
   func killUnderLoad() async throws {
     var random = SeededRandom(for: "kill")
     try await DaemonCluster.with { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
       try await workload.run { load in
-        for _ in 0..<3 {
+        for _ in 0..<usually(1, soak: 3) {
           try await load.progress(by: Int.random(in: 1...60, using: &random))
           await cluster.kill(0)
           try await cluster.start(0)
@@ -32,7 +32,7 @@ struct OneProcessTests {
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
       try await workload.run { load in
-        for _ in 0..<2 {
+        for _ in 0..<usually(1, soak: 2) {
           try await load.progress(by: Int.random(in: 1...40, using: &random))
           cluster.pause(0)
           // This is the length of the pause, and not a wait for a condition.
@@ -52,7 +52,7 @@ struct OneProcessTests {
       let workload = Workload(cluster, seed: random.seed, failsNever: true)
       try await workload.prepare()
       try await workload.run { load in
-        for _ in 0..<3 {
+        for _ in 0..<usually(1, soak: 3) {
           try await load.progress(by: Int.random(in: 1...40, using: &random))
           try await cluster.stop(0)
           try await cluster.start(0)
@@ -73,7 +73,7 @@ struct OneProcessTests {
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
       try await workload.run { load in
-        for _ in 0..<2 {
+        for _ in 0..<usually(1, soak: 2) {
           try await load.progress(by: Int.random(in: 1...40, using: &random))
           try await cluster.isolate(0, fromClients: true)
           try await Task.sleep(for: .milliseconds(Int.random(in: 50...1_500, using: &random)))

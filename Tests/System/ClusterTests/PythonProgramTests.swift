@@ -26,7 +26,7 @@ struct PythonProgramTests {
         first, *middle, last = builtins.range(*bounds)
         yield first
         print("begun", flush=True)
-        yield from middle
+        yield from middle[:\(usually(100, soak: 1_000))]
         sys.stdin.read()
         yield last
 

@@ -7,11 +7,11 @@ import Testing
 
 @Suite("A cluster of three members", .timeLimit(.minutes(15)), .timed)
 struct ThreeMemberTests {
-  @Test("a cluster loses nothing when its leader is killed under load, again and again")
+  @Test("a cluster loses nothing when its leader is killed under load")
   func killLeader() async throws {
     var random = SeededRandom(for: "kill the leader")
     try await Self.underLoad(seed: random.seed) { cluster, load in
-      for _ in 0..<2 {
+      for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...60, using: &random))
         let leader = try await cluster.leader()
         await cluster.kill(leader)
@@ -28,7 +28,7 @@ struct ThreeMemberTests {
   func killFollower() async throws {
     var random = SeededRandom(for: "kill a follower")
     try await Self.underLoad(seed: random.seed) { cluster, load in
-      for _ in 0..<2 {
+      for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
         let leader = try await cluster.leader()
         let follower = (leader + Int.random(in: 1..<cluster.count, using: &random)) % cluster.count
@@ -44,7 +44,7 @@ struct ThreeMemberTests {
   func killAll() async throws {
     var random = SeededRandom(for: "kill all")
     try await Self.underLoad(seed: random.seed) { cluster, load in
-      for _ in 0..<2 {
+      for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...60, using: &random))
         for member in cluster.members { await cluster.kill(member) }
         // Each member must become ready without waiting for another one.
@@ -104,7 +104,7 @@ struct ThreeMemberTests {
   func pauseLeader() async throws {
     var random = SeededRandom(for: "pause the leader")
     try await Self.underLoad(seed: random.seed) { cluster, load in
-      for _ in 0..<2 {
+      for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
         let leader = try await cluster.leader()
         cluster.pause(leader)
@@ -180,7 +180,9 @@ struct PartitionTests {
     case deaf
   }
 
-  @Test("a cluster loses nothing when its leader is cut off under load, and recovers", arguments: Partition.allCases)
+  @Test(
+    "a cluster loses nothing when its leader is cut off under load, and recovers",
+    arguments: usually([.fromMembers, .partial, .deaf], soak: Partition.allCases))
   func partition(_ partition: Partition) async throws {
     var random = SeededRandom(for: "\(partition)")
     try await ThreeMemberTests.underLoad(seed: random.seed, on: .namespaces) { cluster, load in

@@ -28,7 +28,7 @@ struct BackupTests {
     try FileManager.default.createDirectory(atPath: "\(self.directory)/before", withIntermediateDirectories: true)
     for number in 0..<20 {
       let size = number * number * 7_001
-      let bytes = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ number) }
+      let bytes = makeBytes(size) { UInt8(truncatingIfNeeded: $0 &* 31 &+ number) }
       try Data(bytes).write(to: URL(filePath: "\(self.directory)/before/\(number)"))
     }
     try await self.btrpc(["put", "-r", "\(self.directory)/before", "/"])

@@ -63,7 +63,7 @@ struct BenchCommandTests {
     try scratch.expectNothingLeft()
   }
 
-  @Test("the benchmark measures former versions, limits on space and a file out of a backup")
+  @Test("the benchmark measures former versions, limits on space and a file out of a backup", .soak)
   func safeguards() async throws {
     let scratch = try Scratch()
     let results = try Scratch()

@@ -16,7 +16,7 @@ extension OtherLanguageTests {
 
     @Test("a C client makes typed calls, and reads the files that it may read")
     func statAndRead() async throws {
-      let content = (0..<(3 << 20)).map { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 8) }
+      let content = makeBytes(3 << 20) { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 8) }
       let path = "/c"
       try await withClient(scene.owner) { client in
         try await client.makeDirectory(path)

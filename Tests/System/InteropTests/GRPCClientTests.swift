@@ -17,24 +17,24 @@ struct GRPCClientTests {
     var testDescription: String { self == .go ? "grpc-go" : "gRPC C++" }
   }
 
-  private static let fileByteCount = 1 << 30
+  private static let fileByteCount = usually(128 << 20, soak: 1 << 30)
 
   let scene: Scene
 
   init() throws { self.scene = try Scene.current }
 
-  @Test("a stock client makes 10,000 calls on one connection", arguments: Client.allCases)
+  @Test("a stock client makes thousands of calls on one connection", arguments: Client.allCases)
   func calls(client: Client) async throws {
-    try await self.run(client, "calls", "/", 10_000)
+    try await self.run(client, "calls", "/", usually(2_000, soak: 10_000))
   }
 
-  @Test("stock clients transfer a long file, cancel 1,000 calls among others, and are refused 200 uploads at a time")
+  @Test("stock clients transfer a long file, cancel calls among others, and are refused 200 uploads at a time")
   func streams() async throws {
     for client in Client.allCases {
       let path = "/long-\(client)"
       try await self.run(client, "file", path, Self.fileByteCount)
-      try await self.run(client, "cancel", path, 1000)
-      try await self.run(client, "refused", path, 400)
+      try await self.run(client, "cancel", path, usually(300, soak: 1_000))
+      try await self.run(client, "refused", path, usually(200, soak: 400))
       // The disk has room for only one of these files.
       try await Program.succeed("btrpc", ["--profile", "\(self.scene.directory)/node/profile", "rm", path])
     }
@@ -113,10 +113,20 @@ struct GRPCClientTests {
     try await self.compiled("cpp/client.cpp") { directory in
       // The schema files that the filesystem service's calls need.
       let messages = ["credential", "filesystem", "inode", "sector", "types"]
+      let schema = "\(directory)/schema"
+      try FileManager.default.copyItem(atPath: Installed.schema, toPath: schema)
+      // Code for unused calls, and a parser of its own for each message, take most of the time to compile.
+      for name in usually(messages, soak: []) {
+        let file = "\(schema)/\(Self.package)/\(name).proto"
+        let lines = try String(contentsOfFile: file, encoding: .utf8).components(separatedBy: "\n")
+          .filter { !$0.hasPrefix("  rpc ") || !$0.hasSuffix(";") || $0.contains(/rpc (Stat|Read|Write)\(/) }
+        try (lines + ["option optimize_for = CODE_SIZE;"]).joined(separator: "\n")
+          .write(toFile: file, atomically: true, encoding: .utf8)
+      }
       try await Program.succeed(
         "protoc",
         [
-          "--proto_path=\(Installed.schema)", "--cpp_out=\(directory)", "--grpc_out=\(directory)",
+          "--proto_path=\(schema)", "--cpp_out=\(directory)", "--grpc_out=\(directory)",
           "--plugin=protoc-gen-grpc=\(Program.path(of: "grpc_cpp_plugin"))",
         ] + messages.map { "\(Self.package)/\($0).proto" })
       let flags = try await Program.succeed("pkg-config", ["--cflags", "--libs", "grpc++", "protobuf"]).output
@@ -138,7 +148,7 @@ struct GRPCClientTests {
       content += try Data(contentsOf: URL(filePath: "\(Installed.schema)/\(Self.package)/\(name)"))
     }
     let digest = Digest32(sha256: content).bytes.prefix(8).map { String(format: "%02x", $0) }.joined()
-    let kept = "\(Installed.compiledClients)/\(source.split(separator: "/")[0])-\(digest)"
+    let kept = "\(Installed.compiledClients)/\(source.split(separator: "/")[0])-\(digest)\(usually("", soak: "-soak"))"
     if FileManager.default.isExecutableFile(atPath: kept) { return kept }
     let scratch = try Scratch()
     try await compile(scratch.path)

@@ -15,13 +15,15 @@ struct PackageTests {
     try await shell.succeed(
       """
       programs=$(dirname "$(command -v btrpc)")
-      for place in first second; do
+      for place in \(usually("first", soak: "first second")); do
         '\(Installed.page("scripts/package").path())' --compression none \\
           "$programs" '\(Installed.page(".build/checkouts").path())' $place
       done
-      cmp first/*.deb second/*.deb
-      cmp first/*.tar second/*.tar
-      rm -r second
+      if \(Soak.isOn); then
+        cmp first/*.deb second/*.deb
+        cmp first/*.tar second/*.tar
+        rm -r second
+      fi
 
       dpkg-deb --raw-extract first/*.deb package
       [[ $(dpkg-deb --field first/*.deb Version) == \(Release.version)* ]]

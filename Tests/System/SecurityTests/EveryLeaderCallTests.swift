@@ -2,16 +2,17 @@
 
 import DaemonClusters
 import EmbeddedClusters
+import TestSupport
 import Testing
 
-/// Makes the calls of ``Table`` with each member of a cluster as the leader in turn.
+/// Makes the calls of ``Table`` while the second member leads; in `make soak`, while each member leads in turn.
 @Suite("Each call works, no matter which member leads", .timeLimit(.minutes(30)))
 struct EveryLeaderCallTests {
-  @Test("callers get what the table allows while each member of a cluster leads in turn")
+  @Test("callers get what the table allows no matter which member leads")
   func calls() async throws {
     try await Domain.with(members: 3) {
       let domain = try Domain.current
-      for leader in domain.cluster.members {
+      for leader in usually([domain.cluster.members[1]], soak: domain.cluster.members) {
         try await domain.cluster.transferLeadership(to: leader)
         for entry in TableCase.all {
           var parties = Party.columns.filter { entry.row.cells[$0] == .yes }.prefix(1)
