@@ -47,24 +47,30 @@ demo: ## Builds what is missing and runs the tour, in a temporary directory.
 # The tests to run: a pattern for `swift test --filter`. Empty for all tests.
 FILTER ?=
 
-.PHONY: test
-test: ## Runs all tests, interoperability included; or those that FILTER names.
+# The test module that FILTER begins with, unless the pattern has alternatives.
+filtered-module = $(if $(findstring |,$(FILTER)),,$(filter $(notdir $(wildcard Tests/*/*Tests)),$(firstword $(subst ., ,$(FILTER)))))
+
+.PHONY: test-tools
+test-tools:
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program prometheus promtool
 	@scripts/install-program openssh-server sshd
 	@scripts/install-conda grpcurl
-	scripts/swift build --build-tests
+
+.PHONY: test
+test: test-tools
+test: ## Runs all tests, interoperability included; or those that FILTER names.
+	scripts/build-tests $(filtered-module)
 	$(if $(FILTER),,scripts/check-api)
 	scripts/test $(if $(FILTER),'$(FILTER)')
-	$(if $(FILTER),,scripts/test-simulation)
 
 .PHONY: test-mount
 test-mount: ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(MOUNT_TEST_PACKAGES)
 	@scripts/install-python
-	scripts/swift build --build-tests
-	MOUNT_JOBS=all scripts/test '^(Cluster|Interop)Tests\.Mount'
+	scripts/build-tests
+	BLOCKTREE_SOAK=1 MOUNT_JOBS=all scripts/test '^(Cluster|Interop)Tests\.Mount'
 
 # A folder with btnode and btrpc of an earlier release, such as the .build/release that `make build` creates there.
 FORMER ?=
@@ -74,17 +80,18 @@ test-upgrade: ## Upgrades clusters that the programs in FORMER=DIR, of an earlie
 	@[ -x '$(FORMER)/btnode' ] && [ -x '$(FORMER)/btrpc' ] || \
 		{ echo 'make test-upgrade FORMER=DIR: the folder needs the btnode and btrpc of an earlier release' >&2; exit 1; }
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
-	scripts/swift build --build-tests
+	scripts/build-tests
 	BLOCKTREE_FORMER_PROGRAMS="$$(realpath '$(FORMER)')" scripts/test '^ClusterTests\.UpgradeTests'
 
 # A factor for the number of seeds, and for the number of runs of the cluster tests.
 SOAK ?= 10
 
 .PHONY: soak
-soak: ## Runs the longest random tests with SOAK=10 times as many seeds, and those of clusters as often: hours.
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
-	scripts/swift build --build-tests
-	for round in $$(seq $(SOAK)); do scripts/test '^(Cluster|Security)Tests\.'; done
+soak: test-tools
+soak: ## Runs all tests in their long variants, random ones with SOAK=10 times as many seeds, clusters as often: hours.
+	scripts/build-tests
+	BLOCKTREE_SOAK=1 scripts/test
+	for round in $$(seq 2 $(SOAK)); do BLOCKTREE_SOAK=1 scripts/test '^(Cluster|Security)Tests\.'; done
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(Actors|DiscoverySimulation|Filesystem|Inodes|Linearizability|Raft)Tests\.'
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(RaftSimulation|Replication|Routes|SectorStore|Sectors)Tests\.'
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^SecurityTests\.FilePromiseTests'
@@ -246,7 +253,7 @@ compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simul
 	$(compile-simulator) -o $@ $<
 
 .PHONY: lint
-lint: check-defects check-english check-format check-go check-imports check-lines check-links check-paths check-python check-schema check-generated ## Checks all that needs no tests.
+lint: check-defects check-english check-format check-go check-imports check-lines check-links check-paths check-promises check-python check-schema check-generated ## Checks all that needs no tests.
 
 .PHONY: format
 format: ## Formats Swift, Go and Python code.
@@ -303,6 +310,11 @@ check-links: ## Checks that links between the files of the project lead somewher
 check-paths: ## Checks that no file names a place of one machine.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-paths
+
+.PHONY: check-promises
+check-promises: ## Checks that each promise of docs/guarantees.md names a test that `make test` runs.
+	@scripts/install-packages $(LINT_PACKAGES)
+	scripts/check-promises
 
 .PHONY: check-python
 check-python: ## Checks Python code with ruff and mypy.

@@ -300,7 +300,7 @@ package.targets += folder(
       [
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
         "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
-        "btnode", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+        "btnode", "btrpc", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("RaftTests", ["Raft"]),
     tests(
@@ -426,3 +426,8 @@ package.targets += folder(
         "Node", "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
   ])
+
+// `make test FILTER=TrustTests` sets this, because SwiftPM builds and links all test modules as one program.
+if let name = Context.environment["BLOCKTREE_TEST_MODULE"], !name.isEmpty {
+  package.targets.removeAll { $0.isTest && $0.name != name }
+}
