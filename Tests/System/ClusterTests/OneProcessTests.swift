@@ -25,7 +25,7 @@ struct OneProcessTests {
     }
   }
 
-  @Test("a single process goes on where it was when it is paused and resumed under load")
+  @Test("a single process goes on where it was when it is paused and resumed under load", .soak)
   func pauseUnderLoad() async throws {
     var random = SeededRandom(for: "pause")
     try await DaemonCluster.with { cluster in
@@ -65,7 +65,7 @@ struct OneProcessTests {
   }
 
   @Test(
-    "a single process loses nothing when its network to the clients is cut under load",
+    "a single process loses nothing when its network to the clients is cut under load", .soak,
     .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
   func cutUnderLoad() async throws {
     var random = SeededRandom(for: "cut")

@@ -24,7 +24,7 @@ struct ThreeMemberTests {
     }
   }
 
-  @Test("a cluster loses nothing when a follower is killed under load")
+  @Test("a cluster loses nothing when a follower is killed under load", .soak)
   func killFollower() async throws {
     var random = SeededRandom(for: "kill a follower")
     try await Self.underLoad(seed: random.seed) { cluster, load in

@@ -17,7 +17,7 @@ struct GRPCClientTests {
     var testDescription: String { self == .go ? "grpc-go" : "gRPC C++" }
   }
 
-  private static let fileByteCount = usually(128 << 20, soak: 1 << 30)
+  private static let fileByteCount = usually(64 << 20, soak: 1 << 30)
 
   let scene: Scene
 
