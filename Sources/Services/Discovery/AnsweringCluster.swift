@@ -43,7 +43,7 @@ package enum CredentialLookupResult: Hashable, Sendable {
   case absent
 }
 
-extension SectorCluster: PrincipalValidator {}
+extension CallerRoles: PrincipalValidator {}
 
 /// Answers queries as a member of a cluster.
 package struct MemberCluster: OwnCluster, AnsweringCluster {
@@ -66,9 +66,9 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
   }
 
   package func isAuthoritativeForCredential(_ path: TreePath) -> Bool {
-    self.cluster.isAuthoritativeForCredential(path)
+    self.cluster.roles.isAuthoritativeForCredential(path)
   }
-  package func confirms(_ credential: VerifiedCredential) -> Bool { self.cluster.confirms(credential) }
+  package func confirms(_ credential: VerifiedCredential) -> Bool { self.cluster.roles.confirms(credential) }
 
   package func hasCurrentState() async -> Bool {
     do { try await self.cluster.waitUntilCurrent() } catch { return false }
@@ -76,7 +76,7 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
   }
 
   package func isFilesystemService(_ credential: VerifiedCredential) -> Bool {
-    self.cluster.filesystemServiceDirectory(of: credential) != nil
+    self.cluster.roles.filesystemServiceDirectory(of: credential) != nil
   }
 
   package func answer(to query: FindQuery) async throws(DiscoveryError) -> FindAnswer {

@@ -143,7 +143,7 @@ extension ClusterRestoration {
     let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
     do {
       let credentials = try await store.runOnReaderThread { () throws(StoreError) in
-        try SectorCluster.credentials(of: store)
+        try UnservedStore.credentials(of: store)
       }
       let maker = (try? TreePath(parsing: backup.process)).flatMap { credentials.entry($0) }
       guard let process = maker ?? credentials.processes(in: .root).first else {
@@ -157,7 +157,7 @@ extension ClusterRestoration {
 
       func record(_ file: Inodes.FileID) async throws -> InodeRecord {
         let found = try await store.runOnReaderThread { () throws(StoreError) in
-          try SectorCluster.record(file, in: store)
+          try UnservedStore.record(file, in: store)
         }
         guard let found else { throw NodeError.restoreFailed("the backup lacks the record \(file)") }
         return found
@@ -180,7 +180,7 @@ extension ClusterRestoration {
         }
       }
       records.append(try revival.addingReadcaps(admitted, to: top))
-      try await SectorCluster.replaceRecords(
+      try await UnservedStore.replaceRecords(
         records, in: store, acceptedBy: .init(credential: identity.credential, key: keys.signing), term: term,
         time: WallClock.nanoseconds())
       try await store.close()

@@ -153,7 +153,7 @@ package struct ClusterRestoration: Sendable {
     let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(self.directory.credential))
     let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
     do {
-      _ = try await SectorCluster.replaceCredentialCopy(of: credential, in: store, term: term)
+      _ = try await UnservedStore.replaceCredentialCopy(of: credential, in: store, term: term)
       try await store.close()
     } catch {
       store.stopWithoutCheckpoint()
@@ -250,7 +250,7 @@ package struct ClusterRestoration: Sendable {
     let store = try await LocalFile.onThread { try SectorStore.open(at: directory) }
     do {
       let credentials = try await store.runOnReaderThread { () throws(StoreError) in
-        try SectorCluster.credentials(of: store)
+        try UnservedStore.credentials(of: store)
       }
       guard credentials.isSectorHost(credential) else {
         throw NodeError.restoreFailed(
@@ -280,7 +280,7 @@ package struct ClusterRestoration: Sendable {
           "the backup is older than the last recovery of the cluster; to restore it, name the root principal's key "
             + "with --root-key")
       }
-      try await SectorCluster.makeStoreSoleMember(
+      try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)
       try await store.close()
       return (warrant, principals)

@@ -26,8 +26,8 @@ final class ConnectionPriorities: Sendable {
 
   /// Finds members and owners in the data of this process's cluster.
   convenience init(_ cluster: SectorCluster, _ filesystem: Filesystem?) {
-    self.init(isMember: { cluster.isMember($0) }) {
-      await cluster.ownersWithReserve().union(filesystem?.ownersWithReservedCapacity() ?? [])
+    self.init(isMember: { cluster.roles.isMember($0) }) {
+      await cluster.roles.ownersWithReserve().union(filesystem?.ownersWithReservedCapacity() ?? [])
     }
   }
 

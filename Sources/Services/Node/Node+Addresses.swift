@@ -39,7 +39,7 @@ extension Node {
     _ identity: NodeDirectory.Identity, _ cluster: SectorCluster
   ) throws -> @Sendable () -> Set<NetworkAddress> {
     let (written, own) = (try self.addressesInFiles(identity), identity.credential.path)
-    return { written.union(cluster.addresses(of: own)) }
+    return { written.union(cluster.members.addresses(of: own)) }
   }
 
   /// The addresses of this process in its own files and settings.

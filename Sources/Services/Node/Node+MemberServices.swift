@@ -22,22 +22,24 @@ extension Node {
     let identity: @Sendable () -> MemberIdentity? = { MemberIdentity(of: cluster, context.run) }
     var configuration = MemberServiceHandler.Dependencies(
       generation: cluster.generation.rawValue, store: cluster.store.configuration, identity: identity,
-      admits: { cluster.isMember($0) },
-      knownMembers: KnownMembers(member: { cluster.member(at: $0) }, path: { cluster.path(of: $0) }),
+      admits: { cluster.roles.isMember($0) },
+      knownMembers: KnownMembers(member: { cluster.members.member(at: $0) }, path: { cluster.members.path(of: $0) }),
       incarnations: parts.incarnations, run: context.run)
     configuration.admissionRevision = { cluster.credentials.revision }
-    configuration.release = { path, member in try await cluster.permitDamagedStoreRelease(path, member: member) }
+    configuration.release = { path, member in
+      try await cluster.storeReleases.permitDamagedStoreRelease(path, member: member)
+    }
     // A revoked member may still send messages, but no snapshot that would replace this process's store.
     var snapshots = configuration
-    snapshots.admits = { cluster.isMember($0) && !inbox.isRefusedAsLeader(cluster.member(at: $0.path)) }
+    snapshots.admits = { cluster.roles.isMember($0) && !inbox.isRefusedAsLeader(cluster.members.member(at: $0.path)) }
     // The cluster keeps this closure, which must not keep the cluster.
-    let askFormatLevel: SectorCluster.FormatLevelQuery = {
+    let askFormatLevel: FormatLevels.Query = {
       [weak cluster, weak connections = parts.connections, run = context.run] path, addresses in
       guard let cluster, let connections else { throw SectorError.notServing }
       return try await connections.introduceReturningIdentity(MemberIdentity(of: cluster, run), to: path, at: addresses)
         .supportedFormatLevel
     }
-    cluster.provideFormatLevels(by: askFormatLevel)
+    cluster.leaseStreams.provideFormatLevels(by: askFormatLevel)
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(

@@ -85,7 +85,7 @@ extension Node {
       } else {
         let log = store.recoveredLog
         let term = max(log.hardState.term, log.appliedTerm) + Self.recoveryTermGap
-        try await SectorCluster.makeStoreSoleMember(
+        try await ClusterRecovery.makeStoreSoleMember(
           store, as: context.identity.credential.path, term: term, warrant: warrant)
       }
       try await store.close()

@@ -105,7 +105,7 @@ extension Node {
         logger.warning("a read found damaged data", metadata: ["place": "\(place)"])
       })
     // Set the healer early, because the first data that the filesystem service reads may be damaged, too.
-    sectors.setHealer(healer)
+    sectors.healing.setHealer(healer)
     for file in sectors.credentials.damaged {
       self.logger.error(
         "a credential file is damaged: its owner cannot connect", metadata: ["file": "\(file)"])
@@ -158,7 +158,7 @@ extension Node {
       now: WallClock.nanoseconds)
     if let home = context.home {
       await self.parentCache(of: home, context).restore(to: filesystem)
-      sectors.noteHomeAttributes(from: filesystem.ancestors)
+      sectors.roles.noteHomeAttributes(from: filesystem.ancestors)
     }
     // Other filesystem services may still be running uploads. So remove unfinished ones only if the cluster has no
     // other service. Gateways and processes of directories below may write to this cluster, too.
@@ -185,7 +185,7 @@ extension Node {
       ?? AncestorCache(home: home.directory, below: home.ancestors, member: sectors, volumes: context.network.volumes)
     if filesystem == nil, let copies = await self.parentCache(of: home, context).read() {
       ancestors.restore(copies.homeAndAncestorRecords)
-      sectors.noteHomeAttributes(from: ancestors)
+      sectors.roles.noteHomeAttributes(from: ancestors)
     }
     // The reference is weak, because the cache refers to the cluster.
     sectors.provideAncestorAttributes { [weak ancestors] in await ancestors?.directoryAttributes() }
@@ -231,7 +231,7 @@ extension Node {
         // Refuse a principal whose credential file should be stored here but is missing. If another cluster stores the
         // file, it is asked with the first call.
         admits: { [sectors = parts.sectors, credentials = parts.sectors.credentials] in
-          $0.keyID == own.keyID || credentials.confirms($0) || !sectors.isAuthoritativeForCredential($0.path)
+          $0.keyID == own.keyID || credentials.confirms($0) || !sectors.roles.isAuthoritativeForCredential($0.path)
         }), context)
   }
 

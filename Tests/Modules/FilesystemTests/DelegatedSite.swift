@@ -274,7 +274,7 @@ struct GatedVolume: Volume {
     return outcome
   }
   func result(of operation: OperationID, by principal: TreePath) async throws(SectorError) -> [UInt8]? {
-    guard let owner = self.base.sessionOwner(principal, actedForBy: self.caller) else { throw .permissionDenied }
+    guard let owner = self.base.roles.sessionOwner(principal, actedForBy: self.caller) else { throw .permissionDenied }
     return try await self.base.result(of: operation, by: owner)
   }
   func openSession(owner: TreePath) async throws(SectorError) -> [UInt8] {
@@ -319,7 +319,7 @@ struct GatedVolume: Volume {
     return try await self.base.filesNotOpen(among: files)
   }
   func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
-    guard let owner = self.base.sessionOwner(owner, actedForBy: self.caller) else { throw .permissionDenied }
+    guard let owner = self.base.roles.sessionOwner(owner, actedForBy: self.caller) else { throw .permissionDenied }
     try await self.base.openSession(owner: owner, adopting: session)
   }
   func allocateInodes(_ count: UInt32) async throws(SectorError) -> UInt64 {
@@ -327,14 +327,14 @@ struct GatedVolume: Volume {
   }
   func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
     try self.gate.pass()
-    guard self.base.isClusterWideFilesystemService(self.caller) else { throw .permissionDenied }
+    guard self.base.roles.isClusterWideFilesystemService(self.caller) else { throw .permissionDenied }
     try await self.base.setTask(id, value)
     try self.gate.answer()
   }
   func freezeState() async throws(SectorError) -> FreezeState { try await self.base.freezeState() }
   func setFreeze(_ state: FreezeState, by process: VerifiedCredential) async throws(SectorError) {
     try self.gate.pass()
-    guard self.base.isAncestorFilesystemService(self.caller) else { throw .permissionDenied }
+    guard self.base.roles.isAncestorFilesystemService(self.caller) else { throw .permissionDenied }
     try await self.base.setFreeze(state, by: self.caller.path)
     try self.gate.answer()
   }

@@ -629,8 +629,8 @@ struct FreezeTests {
         try await site.root.setFreeze(.frozen, by: node1)
       }
       // Only a filesystem service above counts as one.
-      #expect(site.site.isAncestorFilesystemService(site.domain.process.credential))
-      #expect(!site.site.isAncestorFilesystemService(site.siteFilesystem.identity))
+      #expect(site.site.roles.isAncestorFilesystemService(site.domain.process.credential))
+      #expect(!site.site.roles.isAncestorFilesystemService(site.siteFilesystem.identity))
     }
   }
 

@@ -46,7 +46,7 @@ extension InProcessDomain {
 extension SectorCluster {
   /// Raises the format level, so that large directories get format 2.
   func allowLargeDirectories() async throws {
-    _ = try await self.raiseFormatLevel(to: .largeDirectories) { _, _ in .largeDirectories }
+    _ = try await self.formatLevels.raiseFormatLevel(to: .largeDirectories) { _, _ in .largeDirectories }
   }
 }
 

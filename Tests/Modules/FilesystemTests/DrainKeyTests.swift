@@ -94,7 +94,7 @@ extension DrainKeyTests {
       _ = try await root.beginDrain(DelegatedSite.path, for: InProcessDomain.owner)
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { await root.runTasks() }
-        while try !site.root.tasks().isEmpty { try await Task.sleep(for: .milliseconds(50)) }
+        while try !site.root.tasks.all().isEmpty { try await Task.sleep(for: .milliseconds(50)) }
         group.cancelAll()
       }
       #expect(site.site.freeze == .retired)

@@ -22,18 +22,18 @@ struct DrainMeetingTests {
       let ann = try site.domain.principal(.user, "/site/d/ann")
       try await filesystem.add(ann)
       let credential = ann.credential
-      #expect(site.site.confirms(credential))
+      #expect(site.site.roles.confirms(credential))
       try await site.drain()
-      #expect(site.root.confirms(credential))
+      #expect(site.root.roles.confirms(credential))
       // The retired cluster learns of the drain when it next reads its home directory.
       let home = try #require(await site.root.record(try await site.directory))
-      site.site.noteHomeAttributes(home.attributes.part)
+      site.site.roles.noteHomeAttributes(home.attributes.part)
       #expect(site.site.credentials.entry(credential.path) == nil)
-      #expect(!site.site.isAuthoritativeForCredential(credential.path) && !site.site.confirms(credential))
+      #expect(!site.site.roles.isAuthoritativeForCredential(credential.path) && !site.site.roles.confirms(credential))
       // The retired cluster still knows its own processes, as stored by the cluster above.
       #expect(site.site.credentials.entry(path("/site/nas1")) != nil)
       try await site.rootFilesystem.remove(credential.path, expecting: .file, site.rootFilesystem.asOwner)
-      #expect(!site.root.confirms(credential) && !site.site.confirms(credential))
+      #expect(!site.root.roles.confirms(credential) && !site.site.roles.confirms(credential))
     }
   }
 
@@ -135,7 +135,7 @@ struct DrainMeetingTests {
       }
       _ = try await root.cancelDrain(DelegatedSite.path, for: InProcessDomain.owner)
       try await site.siteFilesystem.put("/site/a", [1])
-      #expect(try site.root.tasks().isEmpty)
+      #expect(try site.root.tasks.all().isEmpty)
     }
   }
 

@@ -234,7 +234,7 @@ struct FileHistoryTests {
     try await self.with(isLarge: true) { ann, bob in
       try await ann.save("/d/f", 1, 2, 3, 4, 5)
       if isAtLimit {
-        try await ann.filesystem.group.setQuota(below: ann.stat("/e").fileID, path: path("/e"), limit: 3 * 4_096)
+        try await ann.filesystem.group.quotas.setQuota(below: ann.stat("/e").fileID, path: path("/e"), limit: 3 * 4_096)
         try await ann.filesystem.group.countAll()
       }
       try await ann.move("/d/f", isAtLimit ? "/e/f" : "/d/" + String(repeating: "x", count: 250))
@@ -252,7 +252,7 @@ struct FileHistoryTests {
       let filesystem = ann.filesystem
       let first = try await filesystem.put("/d/f", [1], as: ann.request).fileID
       try await ann.save("/d/f", 2)
-      try await filesystem.group.setQuota(ofOwner: path("/ann"), limit: 2 * 4_096)
+      try await filesystem.group.quotas.setQuota(ofOwner: path("/ann"), limit: 2 * 4_096)
       try await filesystem.group.countAll()
       filesystem.refusedOpenFileRemovals.note(first, at: filesystem.now())
       try await ann.save("/d/g", 3)

@@ -42,10 +42,10 @@ struct FollowerTests {
     try await Scene.with { scene in
       scene.own.refuse(.notLeader(Self.leader))
       try await scene.volume.setTask("one", [1])
-      #expect(try scene.group.tasks()["one"] == [1])
+      #expect(try scene.group.tasks.all()["one"] == [1])
       scene.others.refuse(.notLeader(nil))
       await #expect(throws: SectorError.notLeader(Self.leader)) { try await scene.volume.setTask("two", [2]) }
-      #expect(try scene.group.tasks()["two"] == nil)
+      #expect(try scene.group.tasks.all()["two"] == nil)
     }
   }
 

@@ -177,7 +177,7 @@ struct FormerPrincipalTests {
         try await filesystem.remove(path("/bob"), expecting: .file, OperationContext(caller: .principal(path("/eve"))))
       }
       await #expect(throws: FilesystemError.self) { try await filesystem.remove("/node1") }
-      #expect(try filesystem.group.tasks().isEmpty)
+      #expect(try filesystem.group.tasks.all().isEmpty)
       #expect(filesystem.group.credentials.entry(path("/bob")) != nil)
     }
   }
@@ -222,7 +222,7 @@ struct FormerPrincipalTests {
       await #expect(throws: FilesystemError.sector(.credentialOutdated(path("/site/old/bob"), refused: 7))) {
         try await below.add(bob)
       }
-      #expect(try site.site.announcedRemoval(at: path("/site/old/bob")) == nil)
+      #expect(try site.site.credentialRemovals.announcedRemoval(at: path("/site/old/bob")) == nil)
     }
   }
 

@@ -71,10 +71,10 @@ struct InterruptedKeyChangeTests {
           throw .sector(.notServing)
         }
       }
-      #expect(try filesystem.group.tasks().count == 1)
+      #expect(try filesystem.group.tasks.all().count == 1)
       await filesystem.runWaitingTasks()
       #expect(try await filesystem.info(at: "/docs/file").keyEpoch > before)
-      #expect(try filesystem.group.tasks().isEmpty)
+      #expect(try filesystem.group.tasks.all().isEmpty)
     }
   }
 
@@ -93,7 +93,7 @@ struct InterruptedKeyChangeTests {
           throw .sector(.notServing)
         }
       }
-      #expect(try filesystem.group.tasks().count == 1)
+      #expect(try filesystem.group.tasks.all().count == 1)
       await filesystem.runWaitingTasks()
       #expect(try await filesystem.info(at: "/docs/file").keyEpoch > before)
     }

@@ -76,7 +76,7 @@ struct KeyUsageLimitTests {
         }
         #expect(try await domain.filesystem(group).get("/docs/b") == content)
         // Data sealed under the old key is resealed.
-        #expect(try group.tasks().count == 1)
+        #expect(try group.tasks.all().count == 1)
       }
     }
   }

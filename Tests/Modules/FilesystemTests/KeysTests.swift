@@ -399,7 +399,7 @@ struct FileKeyTests {
         await work.value
       }
       try await domain.withFilesystem { (filesystem: Filesystem) async throws in
-        #expect(try filesystem.group.tasks().isEmpty)
+        #expect(try filesystem.group.tasks.all().isEmpty)
         for number in 0..<20 { #expect(try await filesystem.get("/docs/\(number)") == [UInt8(number)]) }
       }
     }

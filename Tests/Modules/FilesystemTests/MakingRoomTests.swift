@@ -29,8 +29,8 @@ struct MakingRoomTests {
           var change = AttributeChange()
           change.trash = try TrashRule(keptSeconds: 86_400)
           _ = try await filesystem.setAttributes(path("/home"), follow: true, change, filesystem.asOwner)
-          try await group.setQuota(below: directory.fileID, path: path("/home"), limit: limit * 4_096)
-          while group.store.hasUncountedQuotas { try await group.countNextInodesForQuotas() }
+          try await group.quotas.setQuota(below: directory.fileID, path: path("/home"), limit: limit * 4_096)
+          while group.store.hasUncountedQuotas { try await group.quotas.countNextInodesForQuotas() }
           try await body(Home(group: group, filesystem: filesystem))
         }
       }
@@ -39,8 +39,8 @@ struct MakingRoomTests {
     static func bytes(_ size: Int) -> [UInt8] { [UInt8](repeating: 5, count: size * 4_096) }
 
     func limit(owner: String, to size: UInt64) async throws {
-      try await self.group.setQuota(ofOwner: path(owner), limit: size * 4_096)
-      while self.group.store.hasUncountedQuotas { try await self.group.countNextInodesForQuotas() }
+      try await self.group.quotas.setQuota(ofOwner: path(owner), limit: size * 4_096)
+      while self.group.store.hasUncountedQuotas { try await self.group.quotas.countNextInodesForQuotas() }
     }
 
     @discardableResult

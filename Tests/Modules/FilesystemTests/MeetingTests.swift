@@ -58,8 +58,8 @@ struct MeetingTests {
         _ = try await filesystem.confirmingReads { () async throws(FilesystemError) in
           count += 1
           if count == 1 {
-            _ = ReadConfirmation.isConfirmedOrDeferrable(group, leadingIn: 1 << 40)
-            ReadConfirmation.noteConfirmation(of: group)
+            _ = ReadConfirmation.isConfirmedOrDeferrable(group.log, leadingIn: 1 << 40)
+            ReadConfirmation.noteConfirmation(of: group.log)
           }
           return try await filesystem.makeDirectory(
             directory, mode: Mode(truncating: 0o755), parents: false, request)
@@ -97,7 +97,7 @@ struct MeetingTests {
         var count = 0
         _ = try await process.filesystem.confirmingReads { () async throws(FilesystemError) in
           count += 1
-          if count == 1 { _ = ReadConfirmation.isConfirmedOrDeferrable(group, leadingIn: 1 << 40) }
+          if count == 1 { _ = ReadConfirmation.isConfirmedOrDeferrable(group.log, leadingIn: 1 << 40) }
           return try await process.files.open(file, writes: true, for: InProcessDomain.owner)
         }
         #expect(count == 2)
@@ -124,7 +124,7 @@ struct MeetingTests {
         var count = 0
         _ = try await group.confirmingReads { () async throws(SectorError) in
           count += 1
-          if count == 1 { #expect(ReadConfirmation.isConfirmedOrDeferrable(group, leadingIn: term)) }
+          if count == 1 { #expect(ReadConfirmation.isConfirmedOrDeferrable(group.log, leadingIn: term)) }
           return try await volume.perform(commit, by: caller)
         }
         #expect(count == 2)

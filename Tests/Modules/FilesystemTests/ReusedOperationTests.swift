@@ -116,7 +116,7 @@ struct ReusedOperationTests {
       try await one.send("make_directory { path: '/1' ID }")
       let id = OperationID(session: one.session, sequence: 1)
       #expect(try await one.filesystem.sectors.result(of: id, by: path("/owner"))?.count == 16)
-      _ = try await one.filesystem.member?.raiseFormatLevel(to: .requestDigests) { _, _ in .newest }
+      _ = try await one.filesystem.member?.formatLevels.raiseFormatLevel(to: .requestDigests) { _, _ in .newest }
       try await other.send("make_directory { path: '/1' ID }")
       try await other.send("make_directory { path: '/2' ID }", id: 2)
       await #expect(throws: Self.reused) { try await one.send("remove { path: '/2' ID }", id: 2) }

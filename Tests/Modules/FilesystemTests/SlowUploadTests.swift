@@ -188,11 +188,11 @@ struct SlowUploadTests {
       #expect(try site.markedCount == 4)
       var scan = AbandonedUploadScan()
       for _ in 1..<AbandonedUploadScan.unchangedScansMin {
-        let count = try await site.site.removeAbandonedUploads(&scan)
+        let count = try await NamelessFileCleanup(site.site).removeAbandonedUploads(&scan)
         #expect(count == 0)
       }
       try await slow.append([UInt8](repeating: 8, count: Filesystem.Upload.bufferByteCount))
-      let count = try await site.site.removeAbandonedUploads(&scan)
+      let count = try await NamelessFileCleanup(site.site).removeAbandonedUploads(&scan)
       #expect(count == 2)
       #expect(try site.markedCount == 2)
       let size = try await slow.finish(modified: nil).size

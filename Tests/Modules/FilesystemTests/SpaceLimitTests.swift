@@ -44,17 +44,17 @@ struct SpaceLimitTests {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
         let needed = QuotaError.formatLevelTooLow(needed: .quotas)
-        await #expect(throws: needed) { try await group.setQuota(ofOwner: path("/ann"), limit: 1) }
+        await #expect(throws: needed) { try await group.quotas.setQuota(ofOwner: path("/ann"), limit: 1) }
         // Removing a limit that does not exist succeeds.
-        try await group.setQuota(ofOwner: path("/ann"), limit: nil)
+        try await group.quotas.setQuota(ofOwner: path("/ann"), limit: nil)
         try await group.allowLargeDirectories()
         let missing = FileID(generation: .root, inode: 999)
         await #expect(throws: SectorError.notFound(missing)) {
-          try await group.setQuota(below: missing, path: path("/missing"), limit: 1)
+          try await group.quotas.setQuota(below: missing, path: path("/missing"), limit: 1)
         }
         let file = try await domain.filesystem(group).put("/file", [1])
         await #expect(throws: SectorError.invalid(field: "directory")) {
-          try await group.setQuota(below: file.fileID, path: path("/file"), limit: 1)
+          try await group.quotas.setQuota(below: file.fileID, path: path("/file"), limit: 1)
         }
       }
     }
@@ -101,10 +101,10 @@ struct SpaceLimitTests {
         _ = try await filesystem.remove(path("/home"), expecting: .any, keeping: .withContents, filesystem.asOwner)
       }
       try await group.limit(try await filesystem.makeDirectory("/other"), "/other", to: 10 * Self.sector)
-      try await group.setQuota(ofOwner: path("/home"), limit: 1 << 20)
-      #expect(try await group.quotas().count == 4)
-      try await group.removeDirectoryQuotas(listedAs: path("/home"))
-      let remaining = try await group.quotas().map { String(decoding: $0.path, as: UTF8.self) }
+      try await group.quotas.setQuota(ofOwner: path("/home"), limit: 1 << 20)
+      #expect(try await group.quotas.all().count == 4)
+      try await group.quotas.removeDirectoryQuotas(listedAs: path("/home"))
+      let remaining = try await group.quotas.all().map { String(decoding: $0.path, as: UTF8.self) }
       #expect(remaining == ["/other", "/home"])
     }
   }
@@ -123,14 +123,14 @@ struct SpaceLimitTests {
       try await filesystem.move("/photos", to: "/home/photos")
       try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/more", []) }
       try await filesystem.move("/home/photos", to: "/photos")
-      #expect(try await group.quotas().map(\.used) == [0])
+      #expect(try await group.quotas.all().map(\.used) == [0])
     }
   }
 
   @Test("A limit for an owner counts files in all directories")
   func owner() async throws {
     try await Self.withDomain { group, filesystem in
-      try await group.setQuota(ofOwner: path("/ann"), limit: UInt64(4 * Self.sector))
+      try await group.quotas.setQuota(ofOwner: path("/ann"), limit: UInt64(4 * Self.sector))
       try await group.countAll()
       for directory in ["/a", "/b"] { try await filesystem.makeDirectory(directory, mode: 0o777) }
       try await filesystem.put("/a/file", Self.bytes(3), as: Self.ann)
@@ -159,7 +159,7 @@ struct SpaceLimitTests {
       _ = try await filesystem.rename(path("/new"), to: path("/home/file"), noReplace: false, request)
       #expect(try await filesystem.get("/home/file").count == 4 * Self.sector)
       #expect(try await filesystem.get("/home/link").count == 6 * Self.sector)
-      #expect(try await group.quotas().map(\.used) == [UInt64(10 * Self.sector)])
+      #expect(try await group.quotas.all().map(\.used) == [UInt64(10 * Self.sector)])
       // A file that does not fit in any case changes nothing.
       try await self.expectRefusal(by: "/home") {
         try await filesystem.put("/home/file", Self.bytes(5), as: request)
@@ -260,7 +260,7 @@ struct SpaceLimitTests {
       try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(5)) }
       try await filesystem.put("/home/new", Self.bytes(4))
       #expect(try await trash() == [])
-      #expect(try await group.quotas().map(\.used) == [UInt64(12 * Self.sector)])
+      #expect(try await group.quotas.all().map(\.used) == [UInt64(12 * Self.sector)])
     }
   }
 
@@ -327,7 +327,7 @@ struct SpaceLimitTests {
       var change = AttributeChange()
       change.trash = try TrashRule(keptSeconds: 86_400)
       _ = try await filesystem.setAttributes(path("/shared"), follow: true, change, filesystem.asOwner)
-      try await group.setQuota(ofOwner: path("/ann"), limit: UInt64(4 * Self.sector))
+      try await group.quotas.setQuota(ofOwner: path("/ann"), limit: UInt64(4 * Self.sector))
       try await group.countAll()
       for (name, request) in [("older", filesystem.asOwner), ("own", Self.ann)] {
         try await filesystem.put("/shared/\(name)", Self.bytes(3), as: request)
@@ -351,12 +351,12 @@ struct SpaceLimitTests {
 extension SectorCluster {
   /// Limits a directory, and waits until the limit applies.
   fileprivate func limit(_ directory: FileInfo, _ text: String, to byteCount: Int) async throws {
-    try await self.setQuota(below: directory.fileID, path: TestDomains.path(text), limit: UInt64(byteCount))
+    try await self.quotas.setQuota(below: directory.fileID, path: TestDomains.path(text), limit: UInt64(byteCount))
     try await self.countAll()
   }
 
   func countAll() async throws {
-    while self.store.hasUncountedQuotas { try await self.countNextInodesForQuotas() }
+    while self.store.hasUncountedQuotas { try await self.quotas.countNextInodesForQuotas() }
   }
 }
 

@@ -20,7 +20,7 @@ struct TravellingSettingsTests {
   ) async throws {
     try await DelegatedSite.with { site in
       for cluster in parentAllowsLimits ? [site.site, site.root] : [site.site] {
-        _ = try await cluster.raiseFormatLevel(to: .quotas) { _, _ in .newest }
+        _ = try await cluster.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
       }
       let directory = try await site.siteFilesystem.makeDirectory("/site/d")
       try await site.siteFilesystem.put("/site/d/f", pattern(1, 3 * 4_096))
@@ -31,13 +31,13 @@ struct TravellingSettingsTests {
 
   /// Limits the site's directory in the parent cluster, which stores one sector below it: the site's credential.
   private func limit(_ site: DelegatedSite, sectors: UInt64) async throws {
-    try await site.root.setQuota(below: site.directory, path: DelegatedSite.path, limit: sectors * Self.sector)
-    while site.root.store.hasUncountedQuotas { try await site.root.countNextInodesForQuotas() }
+    try await site.root.quotas.setQuota(below: site.directory, path: DelegatedSite.path, limit: sectors * Self.sector)
+    while site.root.store.hasUncountedQuotas { try await site.root.quotas.countNextInodesForQuotas() }
   }
 
   /// Each limit as its path, used sectors and permitted sectors.
   private func limits(_ cluster: SectorCluster) async throws -> [String] {
-    try await cluster.quotas().filter(\.isCounted).map {
+    try await cluster.quotas.all().filter(\.isCounted).map {
       "\(String(decoding: $0.path, as: UTF8.self)) \($0.used / Self.sector)/\($0.limit / Self.sector)"
     }
   }
@@ -91,11 +91,11 @@ struct TravellingSettingsTests {
   @Test("No limit stops a drain after its point of no return")
   func afterRetirement() async throws {
     try await self.withSite { site, directory in
-      try await site.site.setQuota(below: directory, path: path("/site/d"), limit: Self.sector)
+      try await site.site.quotas.setQuota(below: directory, path: path("/site/d"), limit: Self.sector)
       let image = try await site.image(by: site.siteFilesystem)
       try await self.drain(site) { site.site.isRetired }
-      try await site.root.setQuota(ofOwner: #require(InProcessDomain.owner.path), limit: 1)
-      try await site.root.setQuota(below: .rootDirectory, path: .root, limit: 1)
+      try await site.root.quotas.setQuota(ofOwner: #require(InProcessDomain.owner.path), limit: 1)
+      try await site.root.quotas.setQuota(below: .rootDirectory, path: .root, limit: 1)
       try await self.limit(site, sectors: 1)
       try await site.drain()
       try await site.expectTakenBack(image)
@@ -106,9 +106,9 @@ struct TravellingSettingsTests {
   @Test("A drain takes over limits, and names those that end", arguments: [(true, true), (true, false), (false, true)])
   func limitsTravel(parentAllowsLimits: Bool, isByOwner: Bool) async throws {
     try await self.withSite(parentAllowsLimits: parentAllowsLimits) { site, directory in
-      try await site.site.setQuota(below: directory, path: path("/site/d"), limit: 2 * Self.sector)
-      try await site.site.setQuota(below: site.directory, path: DelegatedSite.path, limit: 9 * Self.sector)
-      try await site.site.setQuota(ofOwner: path("/bob"), limit: Self.sector)
+      try await site.site.quotas.setQuota(below: directory, path: path("/site/d"), limit: 2 * Self.sector)
+      try await site.site.quotas.setQuota(below: site.directory, path: DelegatedSite.path, limit: 9 * Self.sector)
+      try await site.site.quotas.setQuota(ofOwner: path("/bob"), limit: Self.sector)
       let task =
         isByOwner
         ? try await site.rootFilesystem.beginDrain(DelegatedSite.path, for: InProcessDomain.owner)
@@ -123,11 +123,11 @@ struct TravellingSettingsTests {
   @Test("A new cluster gets only the limit of its directory and those of owners")
   func delegatedLimits() async throws {
     try await self.withSite { site, _ in
-      try await site.root.setQuota(below: .rootDirectory, path: .root, limit: 1 << 30)
-      try await site.root.setQuota(ofOwner: path("/bob"), limit: Self.sector)
+      try await site.root.quotas.setQuota(below: .rootDirectory, path: .root, limit: 1 << 30)
+      try await site.root.quotas.setQuota(ofOwner: path("/bob"), limit: Self.sector)
       try await self.limit(site, sectors: 9)
-      try await site.site.inheritQuotas(site.root.quotaSettings(for: site.siteFilesystem.identity) ?? [])
-      #expect(try await site.site.quotas().map(\.scope) == [.store, .owner(path("/bob").bytes)])
+      try await site.site.quotas.inheritQuotas(site.root.quotaSettings(for: site.siteFilesystem.identity) ?? [])
+      #expect(try await site.site.quotas.all().map(\.scope) == [.store, .owner(path("/bob").bytes)])
       let user = try site.domain.principal(.user, "/eve")
       try await site.rootFilesystem.add(user)
       await #expect(throws: SectorError.permissionDenied) { try await site.root.quotaSettings(for: user.credential) }

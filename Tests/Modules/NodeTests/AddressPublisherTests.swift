@@ -56,7 +56,7 @@ struct AddressPublisherTests {
   private func cluster(withPublished address: NetworkAddress) async throws -> VolumeCluster {
     let cluster = try await VolumeCluster()
     try await self.publisher(cluster.caller, memberOf: cluster.group).publish([address])
-    try #require(try cluster.group.addresses(of: cluster.caller.path) == [address])
+    try #require(try cluster.group.members.addresses(of: cluster.caller.path) == [address])
     return cluster
   }
 
@@ -79,7 +79,7 @@ struct AddressPublisherTests {
         try await publisher.publish([first])
       }
     }
-    #expect(try current.group.addresses(of: current.caller.path) == [first])
+    #expect(try current.group.members.addresses(of: current.caller.path) == [first])
   }
 
   @Test("A member trusts its own copy only while it can confirm that the copy is current")

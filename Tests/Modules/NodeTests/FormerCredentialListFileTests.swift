@@ -28,7 +28,7 @@ struct FormerCredentialListFileTests {
     try file.write(list)
     let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, logger: Logger(label: "test"))
     let new = try self.former("/bob")
-    try await cluster.group.remember(new)
+    try await cluster.group.credentialRemovals.remember(new)
     list.note(new)
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await keeper.run() }
@@ -52,7 +52,7 @@ struct FormerCredentialListFileTests {
       }
     }
     let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, logger: logger)
-    try await cluster.group.remember(self.former("/bob"))
+    try await cluster.group.credentialRemovals.remember(self.former("/bob"))
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await keeper.run() }
       try await eventually { log.value.contains("removed credentials") }

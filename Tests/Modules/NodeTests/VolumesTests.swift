@@ -490,9 +490,9 @@ struct VolumesTests {
     try await cluster.withVolume(faults: faults) { volume in
       faults.inject(.loseAnswer {}, into: "SetTask")
       try await volume.setTask("one", [1, 2])
-      #expect(try cluster.group.tasks() == ["one": [1, 2]])
+      #expect(try cluster.group.tasks.all() == ["one": [1, 2]])
       try await volume.setTask("one", [])
-      #expect(try cluster.group.tasks().isEmpty)
+      #expect(try cluster.group.tasks.all().isEmpty)
       for (id, byteCount) in [("", 1), (String(repeating: "x", count: 65), 1), ("large", 16_385)] {
         await #expect(throws: SectorError.self) {
           try await volume.setTask(id, [UInt8](repeating: 1, count: byteCount))
@@ -500,7 +500,7 @@ struct VolumesTests {
       }
       faults.set(.unknown, for: "SetTask")
       await #expect(throws: SectorError.notLeader(nil)) { try await volume.setTask("two", [1]) }
-      #expect(try cluster.group.tasks().isEmpty)
+      #expect(try cluster.group.tasks.all().isEmpty)
     }
   }
 

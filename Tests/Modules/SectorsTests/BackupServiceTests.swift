@@ -90,7 +90,7 @@ struct BackupServiceTests {
       // The restored member leads its own group under a new id.
       #expect(restored.replica.member != (try test.group.replica.member))
       #expect(restored.replica.status.membership.members == [restored.replica.member])
-      #expect(restored.path(of: restored.replica.member) == test.domain.node.path)
+      #expect(restored.members.path(of: restored.replica.member) == test.domain.node.path)
       #expect(try await restored.allocateInodes(1) > 0)
     }
   }
@@ -323,12 +323,12 @@ struct BackupServiceTests {
   ) async throws -> SectorCluster {
     try self.makeStore(items, header, at: directory)
     let alone = try SectorStore.open(at: directory, InProcessCluster.configuration())
-    let credentials = try SectorCluster.credentials(of: alone)
+    let credentials = try UnservedStore.credentials(of: alone)
     #expect(credentials.isSectorHost(test.domain.node.credential))
     let impostor = try test.domain.principal(.process, "/node1", services: [.sector])
     #expect(!credentials.isSectorHost(impostor.credential))
     #expect(!credentials.isSectorHost(test.domain.ann.credential))
-    try await SectorCluster.makeStoreSoleMember(
+    try await ClusterRecovery.makeStoreSoleMember(
       alone, as: test.domain.node.path, term: header.term + 1_000, warrant: nil)
     try await alone.close()
     let store = try SectorStore.open(at: directory, InProcessCluster.configuration(), appliesLog: false)

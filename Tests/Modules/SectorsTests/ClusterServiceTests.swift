@@ -187,16 +187,16 @@ struct ClusterServiceTests {
       let leader = try await cluster.leader()
       let (group, other) = (cluster.members[leader].group, cluster.members[(leader + 1) % 3].path)
       await #expect(throws: FormatLevelError.tooOld([other])) {
-        _ = try await group.raiseFormatLevel(to: .newest) { path, _ in path == other ? .first : .newest }
+        _ = try await group.formatLevels.raiseFormatLevel(to: .newest) { path, _ in path == other ? .first : .newest }
       }
       await #expect(throws: FormatLevelError.unreachable([other])) {
-        _ = try await group.raiseFormatLevel(to: .newest) { path, _ in
+        _ = try await group.formatLevels.raiseFormatLevel(to: .newest) { path, _ in
           guard path != other else { throw TestFailure() }
           return .newest
         }
       }
       #expect(group.formatLevel == .first)
-      #expect(try await group.raiseFormatLevel(to: .newest) { _, _ in .newest } == .newest)
+      #expect(try await group.formatLevels.raiseFormatLevel(to: .newest) { _, _ in .newest } == .newest)
     }
   }
 
@@ -204,12 +204,14 @@ struct ClusterServiceTests {
   func alone() async throws {
     let test = try await InProcessCluster()
     let group = try test.group
-    let status = group.clusterStatus()
+    let status = ClusterStatus(of: group)
     #expect(status.members.map(\.process) == [test.domain.node.path])
     #expect(status.leader?.process == test.domain.node.path)
     #expect(status.members.first?.progress?.lag == 0)
-    await #expect(throws: LeadershipTransferError.failed(.unfit)) { _ = try await group.transferLeadership(to: nil) }
-    let own = try await group.transferLeadership(to: test.domain.node.path)
+    await #expect(throws: LeadershipTransferError.failed(.unfit)) {
+      _ = try await LeadershipTransfer(group).transferLeadership(to: nil)
+    }
+    let own = try await LeadershipTransfer(group).transferLeadership(to: test.domain.node.path)
     #expect(own.leader.process == test.domain.node.path)
   }
 
@@ -369,7 +371,7 @@ final class ThreeMembers: Sendable {
       knownMembers: KnownMembers(
         member: { path in paths.firstIndex(of: path).map { ids[$0] } },
         path: { id in ids.firstIndex(of: id).map { paths[$0] } }), incarnations: incarnations, run: run)
-    service.release = { path, member in try await group.permitDamagedStoreRelease(path, member: member) }
+    service.release = { path, member in try await group.storeReleases.permitDamagedStoreRelease(path, member: member) }
     let handler = MemberServiceHandler(service, receiver: receiver)
     return try Member(principal, group, connections, handler, in: domain)
   }

@@ -14,7 +14,7 @@ extension InProcessCluster {
   /// Delegates a directory to a new cluster, and allocates the cluster's generation.
   @discardableResult
   func delegate(_ directory: TestInode, by process: TestPrincipal) async throws -> Generation {
-    let generation = try await self.group.allocateGeneration(claim: claim(200), for: process.path)
+    let generation = try await self.group.generations.allocateGeneration(claim: claim(200), for: process.path)
     var directory = directory
     directory.attributes.servedByGeneration = generation
     try await self.apply(directory.commit(.attributes, by: process), by: process)

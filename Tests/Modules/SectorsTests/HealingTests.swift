@@ -71,12 +71,12 @@ struct SectorHealerTests {
         _ = try await cluster.read(inode, at: 2)
       }
       let healer = try cluster.healer(of: 2)
-      group.setHealer(healer)
+      group.healing.setHealer(healer)
       #expect(try await cluster.read(inode, at: 2) == sealed)
       #expect(healer.counts.healed == 3)
       // The repaired copy needs no other member.
       let alone = SectorHealer(store: group.store, peers: { [] }, fetch: { _, _ in [] })
-      group.setHealer(alone)
+      group.healing.setHealer(alone)
       #expect(try await cluster.read(inode, at: 2) == sealed)
       #expect(group.store.knownDamage.isEmpty && alone.counts.healed == 0)
     }
@@ -91,7 +91,7 @@ struct SectorHealerTests {
       for bytes in sealed.values { try cluster.damage(bytes, of: 2) }
       let group = cluster.members[2].group
       // Each member sends one block. The first block is damaged again while the second one is fetched.
-      group.setHealer(
+      group.healing.setHealer(
         SectorHealer(store: group.store, peers: { SectorHealer.peers(of: group) }) { blocks, _ in
           if blocks.map(\.index) == [1] { try cluster.damage(first, of: 2) }
           return blocks.map { $0.index == blocks.first?.index ? sealed[$0.index] : nil }
@@ -107,7 +107,7 @@ struct SectorHealerTests {
       let inode = try await cluster.writeFile(sectorCount: 2)
       let bytes = try #require(try await cluster.read(inode, at: 0)[1])
       for member in 0..<3 { try cluster.damage(bytes, of: member) }
-      cluster.members[2].group.setHealer(try cluster.healer(of: 2))
+      cluster.members[2].group.healing.setHealer(try cluster.healer(of: 2))
       for _ in 0..<2 {
         await #expect(throws: SectorError.dataLoss(inode.fileID, place: .block(level: 0, index: 1))) {
           _ = try await cluster.read(inode, at: 2)
@@ -130,7 +130,7 @@ struct SectorHealerTests {
       _ = try await leader.group.perform(commit, by: leader.principal.credential)
       try await cluster.expectApplied(by: 2)
       try cluster.damage(sealed, of: 2)
-      group.setHealer(try cluster.healer(of: 2))
+      group.healing.setHealer(try cluster.healer(of: 2))
       await #expect(throws: SectorError.notServing) { _ = try await cluster.read(inode, at: 2) }
       withExtendedLifetime(pin) {}
     }
@@ -142,7 +142,7 @@ struct SectorHealerTests {
       let inode = try await cluster.writeFile(sectorCount: 2)
       try cluster.damage(try #require(try await cluster.read(inode, at: 0)[1]), of: 2)
       let group = cluster.members[2].group
-      group.setHealer(
+      group.healing.setHealer(
         SectorHealer(
           store: group.store, peers: { SectorHealer.peers(of: group) }, fetch: { _, _ in throw ConnectionError.closed })
       )
@@ -246,7 +246,7 @@ struct ReleaseTests {
       #expect(stranger.reason == "PERMISSION_DENIED")
 
       try await cluster.release(first, at: leader)
-      #expect(cluster.members[leader].group.lastStoreReleaseGrant?.member == cluster.members[first].id)
+      #expect(cluster.members[leader].group.storeReleases.lastStoreReleaseGrant?.member == cluster.members[first].id)
       // The answer may have been lost, so a repeated request succeeds.
       try await cluster.release(first, at: leader)
       let other = await failure { try await cluster.release(second, at: leader) }
@@ -267,7 +267,7 @@ struct ReleaseTests {
       let answer = await failure { try await cluster.release((leader + 2) % 3, at: leader) }
       #expect(answer.reason == "RELEASE_REFUSED" && answer.metadata == ["cause": "LAGGING"])
       // No member was released.
-      #expect(cluster.members[leader].group.lastStoreReleaseGrant == nil)
+      #expect(cluster.members[leader].group.storeReleases.lastStoreReleaseGrant == nil)
     }
   }
 

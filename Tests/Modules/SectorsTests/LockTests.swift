@@ -111,10 +111,10 @@ struct LockTests {
     func lockTwice() async throws {
       for _ in 0..<2 {
         let holder = LockHolder.random()
-        let token = try await test.group.changeLock(self.request(holder, .exclusive), on: file).token
+        let token = try await test.group.locks.changeLock(self.request(holder, .exclusive), on: file).token
         #expect(token > last)
         last = token
-        _ = try await test.group.changeLock(self.request(holder, nil), on: file)
+        _ = try await test.group.locks.changeLock(self.request(holder, nil), on: file)
       }
     }
     try await lockTwice()
@@ -130,7 +130,8 @@ struct LockTests {
         }
         var former = FormerCredentials()
         former.note(.init(directory: .root, serial: 1_790_000_000_000 + UInt64(number) * 1_000))
-        try await SectorCluster.makeStoreSoleMember(store, as: path("/node1"), term: term, warrant: nil, former: former)
+        try await ClusterRecovery.makeStoreSoleMember(
+          store, as: path("/node1"), term: term, warrant: nil, former: former)
       }
       try await lockTwice()
       try await test.reopen(orderly: false)
@@ -143,28 +144,28 @@ struct LockTests {
     let test = try await InProcessCluster()
     let file = try await test.makeFile().fileID
     let (one, other) = (LockHolder.random(), LockHolder.random())
-    let first = try await test.group.changeLock(self.request(one, .exclusive, 0..<10), on: file)
+    let first = try await test.group.locks.changeLock(self.request(one, .exclusive, 0..<10), on: file)
     await self.expect(.locked(by: self.ann)) {
-      _ = try await test.group.changeLock(self.request(other, .shared, 9..<12, by: self.bob), on: file)
+      _ = try await test.group.locks.changeLock(self.request(other, .shared, 9..<12, by: self.bob), on: file)
     }
-    let second = try await test.group.changeLock(self.request(other, .exclusive, 10..<12, by: self.bob), on: file)
+    let second = try await test.group.locks.changeLock(self.request(other, .exclusive, 10..<12, by: self.bob), on: file)
     #expect(second.token > first.token)
     for orderly in [true, false] {
       try await test.reopen(orderly: orderly)
       await self.expect(.locked(by: self.bob)) {
-        _ = try await test.group.changeLock(self.request(one, .exclusive), on: file)
+        _ = try await test.group.locks.changeLock(self.request(one, .exclusive), on: file)
       }
     }
     // Releasing a lock twice is safe.
-    for _ in 0..<2 { #expect(try await test.group.changeLock(self.request(other, nil), on: file).token == 0) }
-    let third = try await test.group.changeLock(self.request(one, .exclusive), on: file)
+    for _ in 0..<2 { #expect(try await test.group.locks.changeLock(self.request(other, nil), on: file).token == 0) }
+    let third = try await test.group.locks.changeLock(self.request(one, .exclusive), on: file)
     #expect(third.token > second.token)
     await self.expect(.invalid(field: "holder")) {
-      _ = try await test.group.changeLock(self.request(one, .shared), on: test.makeFile().fileID)
+      _ = try await test.group.locks.changeLock(self.request(one, .shared), on: test.makeFile().fileID)
     }
     let missing = try await test.number()
     await self.expect(.notFound(missing)) {
-      _ = try await test.group.changeLock(self.request(.random(), .shared), on: missing)
+      _ = try await test.group.locks.changeLock(self.request(.random(), .shared), on: missing)
     }
   }
 
@@ -173,28 +174,30 @@ struct LockTests {
     let test = try await InProcessCluster()
     let file = try await test.makeFile().fileID
     let (one, other) = (LockHolder.random(), LockHolder.random())
-    _ = try await test.group.changeLock(self.request(one, .exclusive), on: file)
+    _ = try await test.group.locks.changeLock(self.request(one, .exclusive), on: file)
     func wait(_ duration: Duration) { test.clockAdvance.withLock { $0 += duration } }
     for _ in 0..<3 {
       wait(LockLimits.lease * 0.7)
-      #expect(try await test.group.renewLocksReturningLost(of: [one, other]) == [other])
+      #expect(try await test.group.locks.renewLocksReturningLost(of: [one, other]) == [other])
       await self.expect(.locked(by: self.ann)) {
-        _ = try await test.group.changeLock(self.request(other, .shared), on: file)
+        _ = try await test.group.locks.changeLock(self.request(other, .shared), on: file)
       }
     }
     // A new leader starts a full lease.
     wait(LockLimits.lease * 0.7)
     try await test.reopen(orderly: false)
     wait(LockLimits.lease * 0.7)
-    try await test.group.removeExpiredLocks()
-    #expect(try await test.group.renewLocksReturningLost(of: [one]) == [])
+    try await test.group.locks.removeExpiredLocks()
+    #expect(try await test.group.locks.renewLocksReturningLost(of: [one]) == [])
     wait(LockLimits.lease * 1.01)
-    #expect(try await test.group.renewLocksReturningLost(of: [one]) == [one])
-    await #expect(throws: SectorError.self) { try await test.group.changeLock(self.request(one, .shared), on: file) }
-    _ = try await test.group.changeLock(self.request(other, .exclusive), on: file)
+    #expect(try await test.group.locks.renewLocksReturningLost(of: [one]) == [one])
+    await #expect(throws: SectorError.self) {
+      try await test.group.locks.changeLock(self.request(one, .shared), on: file)
+    }
+    _ = try await test.group.locks.changeLock(self.request(other, .exclusive), on: file)
     wait(LockLimits.lease * 1.01)
     #expect(try test.group.store.facts(prefix: "lock.").count == 1)
-    try await test.group.removeExpiredLocks()
+    try await test.group.locks.removeExpiredLocks()
     #expect(try test.group.store.facts(prefix: "lock.").isEmpty)
     for orderly in [true, false] {
       try await test.reopen(orderly: orderly)
@@ -210,7 +213,7 @@ struct LockTests {
       // The next leader may have granted the former holder's lock.
       let request = LockRequest(holder: .random(), kind: .exclusive, range: 0..<10, owner: self.ann, former: .random())
       do throws(SectorError) {
-        _ = try await group.changeLock(request, on: .rootDirectory)
+        _ = try await group.locks.changeLock(request, on: .rootDirectory)
         Issue.record("It has granted the lock.")
       } catch {
         guard case .notLeader = error else {
@@ -229,26 +232,26 @@ struct LockTests {
     func takeOver(_ former: LockHolder, by holder: LockHolder, of owner: TreePath) async throws -> SuccessfulLockChange
     {
       let request = LockRequest(holder: holder, kind: .exclusive, range: 0..<10, owner: owner, former: former)
-      return try await test.group.changeLock(request, on: file)
+      return try await test.group.locks.changeLock(request, on: file)
     }
-    _ = try await test.group.changeLock(self.request(one, .exclusive, 0..<10), on: file)
-    let token = try await test.group.changeLock(self.request(one, .shared, 20..<30), on: file).token
+    _ = try await test.group.locks.changeLock(self.request(one, .exclusive, 0..<10), on: file)
+    let token = try await test.group.locks.changeLock(self.request(one, .shared, 20..<30), on: file).token
     await #expect(throws: SectorError.self) { try await takeOver(one, by: next, of: self.bob) }
     // The answer may be lost, so the request is repeated.
     for _ in 0..<2 {
       let answer = try await takeOver(one, by: next, of: self.ann)
       #expect(answer.tookOver && answer.token > token)
     }
-    #expect(try await test.group.renewLocksReturningLost(of: [one, next]) == [one])
+    #expect(try await test.group.locks.renewLocksReturningLost(of: [one, next]) == [one])
     try await test.reopen(orderly: false)
     for range: Range<UInt64> in [0..<10, 20..<30] {
       await self.expect(.locked(by: self.ann)) {
-        _ = try await test.group.changeLock(self.request(last, .exclusive, range), on: file)
+        _ = try await test.group.locks.changeLock(self.request(last, .exclusive, range), on: file)
       }
     }
     test.clockAdvance.withLock { $0 += LockLimits.lease * 1.01 }
     await #expect(throws: SectorError.self) { try await takeOver(next, by: last, of: self.ann) }
-    _ = try await test.group.changeLock(self.request(last, .exclusive), on: file)
+    _ = try await test.group.locks.changeLock(self.request(last, .exclusive), on: file)
   }
 
   @Test("Locks in a file are limited, also when every second byte is released, and stay readable")
@@ -256,19 +259,19 @@ struct LockTests {
     let test = try await InProcessCluster()
     let file = try await test.makeFile().fileID
     let one = LockHolder.random()
-    _ = try await test.group.changeLock(self.request(one, .shared), on: file)
+    _ = try await test.group.locks.changeLock(self.request(one, .shared), on: file)
     // Each hole adds one range.
     for number in 1..<UInt64(LockLimits.principalRangesPerFileMax) {
-      _ = try await test.group.changeLock(self.request(one, nil, number * 2..<number * 2 + 1), on: file)
+      _ = try await test.group.locks.changeLock(self.request(one, nil, number * 2..<number * 2 + 1), on: file)
     }
     let next = UInt64(LockLimits.principalRangesPerFileMax) * 2
     await #expect(throws: SectorError.self) {
-      try await test.group.changeLock(self.request(one, nil, next..<next + 1), on: file)
+      try await test.group.locks.changeLock(self.request(one, nil, next..<next + 1), on: file)
     }
     try await test.reopen(orderly: false)
-    #expect(try await test.group.renewLocksReturningLost(of: [one]).isEmpty)
+    #expect(try await test.group.locks.renewLocksReturningLost(of: [one]).isEmpty)
     // One request can release all of them.
-    #expect(try await test.group.changeLock(self.request(one, nil), on: file).token == 0)
+    #expect(try await test.group.locks.changeLock(self.request(one, nil), on: file).token == 0)
     #expect(try test.group.store.facts(prefix: "lock.").isEmpty)
   }
 
@@ -278,7 +281,7 @@ struct LockTests {
     let ann = test.domain.ann
     var inode = try await test.makeFile(sectors: [0: sector(1)])
     let (one, other) = (LockHolder.random(), LockHolder.random())
-    let answer = try await test.group.changeLock(self.request(one, .exclusive), on: inode.fileID)
+    let answer = try await test.group.locks.changeLock(self.request(one, .exclusive), on: inode.fileID)
     let lock = RequiredLock(inode.fileID, holder: one, token: answer.token)
     var commit = try inode.commit(writing: sector(2), by: ann)
     commit.requiredLocks = [lock]
@@ -290,7 +293,7 @@ struct LockTests {
     late.requiredLocks = [lock]
     await #expect(throws: SectorError.self) { try await test.apply(late, by: ann) }
     // Another holder has the lock.
-    _ = try await test.group.changeLock(self.request(other, .exclusive, by: self.bob), on: inode.fileID)
+    _ = try await test.group.locks.changeLock(self.request(other, .exclusive, by: self.bob), on: inode.fileID)
     await self.expect(.fenced(current: answer.token + 1)) { try await test.apply(late, by: ann) }
     #expect(try await test.read(inode) == [0: sector(2)])
     // Locks are advisory: a commit that names no lock succeeds.
@@ -304,18 +307,18 @@ struct LockTests {
     let test = try await InProcessCluster()
     let file = try await test.makeFile().fileID
     let (reader, writer, late) = (LockHolder.random(), LockHolder.random(), LockHolder.random())
-    _ = try await test.group.changeLock(self.request(reader, .shared), on: file)
+    _ = try await test.group.locks.changeLock(self.request(reader, .shared), on: file)
     func ask(_ holder: LockHolder, _ kind: LockKind, by owner: TreePath? = nil) async throws {
-      _ = try await test.group.changeLock(self.request(holder, kind, by: owner, queues: true), on: file)
+      _ = try await test.group.locks.changeLock(self.request(holder, kind, by: owner, queues: true), on: file)
     }
     await self.expect(.locked(by: self.ann)) { try await ask(writer, .exclusive, by: self.bob) }
     await self.expect(.locked(by: self.bob)) { try await ask(late, .shared) }
     // A holder that changes its own lock does not queue behind waiting holders: it would wait for itself.
     try await ask(reader, .shared)
-    _ = try await test.group.changeLock(self.request(reader, nil), on: file)
+    _ = try await test.group.locks.changeLock(self.request(reader, nil), on: file)
     await self.expect(.locked(by: self.bob)) { try await ask(late, .shared) }
     try await ask(writer, .exclusive, by: self.bob)
-    _ = try await test.group.changeLock(self.request(writer, nil), on: file)
+    _ = try await test.group.locks.changeLock(self.request(writer, nil), on: file)
     // A holder that stops asking loses its place in the queue.
     try await ask(late, .shared)
     await self.expect(.locked(by: self.ann)) { try await ask(writer, .exclusive, by: self.bob) }
@@ -343,7 +346,7 @@ struct LockTests {
             while true {
               do {
                 tokens.append(
-                  try await group.changeLock(self.request(holder, .exclusive, queues: true), on: file).token)
+                  try await group.locks.changeLock(self.request(holder, .exclusive, queues: true), on: file).token)
                 break
               } catch SectorError.locked {
                 try await Task.sleep(for: .milliseconds(1))
@@ -352,7 +355,7 @@ struct LockTests {
             let value = counter.value
             await Task.yield()
             counter.value = value + 1
-            _ = try await group.changeLock(self.request(holder, nil), on: file)
+            _ = try await group.locks.changeLock(self.request(holder, nil), on: file)
           }
           return tokens
         }

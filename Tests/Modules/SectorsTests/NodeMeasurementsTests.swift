@@ -21,16 +21,16 @@ struct NodeMeasurementsTests {
     func check() throws {
       let group = try site.group
       #expect(group.home == home)
-      #expect(group.wantedMembers == [site.nas.path])
-      #expect(group.isMember(site.nas.credential) && !group.isMember(site.fs.credential))
-      #expect(group.filesystemServiceDirectory(of: site.fs.credential) == home.directory)
+      #expect(group.members.wantedMembers == [site.nas.path])
+      #expect(group.roles.isMember(site.nas.credential) && !group.roles.isMember(site.fs.credential))
+      #expect(group.roles.filesystemServiceDirectory(of: site.fs.credential) == home.directory)
       #expect(
-        group.isClusterWideFilesystemService(site.fs.credential)
-          && !group.isClusterWideFilesystemService(site.nas.credential))
-      #expect(group.confirms(site.fs.credential) && !group.confirms(stranger.credential))
+        group.roles.isClusterWideFilesystemService(site.fs.credential)
+          && !group.roles.isClusterWideFilesystemService(site.nas.credential))
+      #expect(group.roles.confirms(site.fs.credential) && !group.roles.confirms(stranger.credential))
       #expect(group.credentials.processes(in: home.path).map(\.path) == [site.fs.path, site.nas.path])
       #expect(group.credentials.all.allSatisfy { $0.directory == home.directory && $0.fileID.generation == .root })
-      #expect(group.nextGeneration == 0)
+      #expect(group.generations.nextGeneration == 0)
     }
     try check()
     for orderly in [false, true] {
@@ -38,14 +38,14 @@ struct NodeMeasurementsTests {
       try check()
     }
     let group = try site.group
-    let credentials = try SectorCluster.credentials(of: group.store)
+    let credentials = try UnservedStore.credentials(of: group.store)
     #expect(credentials.isSectorHost(site.nas.credential))
     #expect(!credentials.isSectorHost(site.fs.credential))
     // A copied credential has no inode here.
     #expect(try await group.allocateInodes(1) == 3)
     await expectRefused(.wrongGeneration(.root)) { _ = try await group.record(file(71)) }
     await expectRefused(.wrongGeneration(.root)) {
-      _ = try await group.allocateGeneration(claim: claim(1), for: site.nas.path)
+      _ = try await group.generations.allocateGeneration(claim: claim(1), for: site.nas.path)
     }
   }
 
@@ -64,18 +64,24 @@ struct NodeMeasurementsTests {
       await expectRefused(.invalid(field: "members")) {
         try await Self.begin(InitialHomeData(home: home, members: [entry]), test)
       }
-      await expectRefused(.invalid(field: "members")) { try await test.group.setMemberCredentials([entry]) }
+      await expectRefused(.invalid(field: "members")) {
+        try await test.group.credentialCopies.setMemberCredentials([entry])
+      }
     }
     await expectRefused(.dataLoss(nil, place: .store("fact group.home"))) { try await Self.begin(nil, test) }
     let same = DelegatedCluster.entry(test.nas, 71)
-    await expectRefused(.invalid(field: "members")) { try await test.group.setMemberCredentials([same, same]) }
+    await expectRefused(.invalid(field: "members")) {
+      try await test.group.credentialCopies.setMemberCredentials([same, same])
+    }
     let many = [CredentialEntry](repeating: same, count: SectorLimits.memberCredentialsMax + 1)
     await expectRefused(
       .tooLarge("members", limit: SectorLimits.memberCredentialsMax, found: SectorLimits.memberCredentialsMax + 1)
-    ) { try await test.group.setMemberCredentials(many) }
+    ) { try await test.group.credentialCopies.setMemberCredentials(many) }
     // The root directory's cluster has the credential files themselves.
     let root = try await InProcessCluster()
-    await expectRefused(.invalid(field: "generation")) { try await root.group.setMemberCredentials([same]) }
+    await expectRefused(.invalid(field: "generation")) {
+      try await root.group.credentialCopies.setMemberCredentials([same])
+    }
   }
 
   /// Opens an empty store.
@@ -99,18 +105,18 @@ struct NodeMeasurementsTests {
     let renewed = try site.domain.principal(.process, "/site-b/fs1", services: [.filesystem, .sector], serial: 2)
     let first = [DelegatedCluster.entry(site.nas, 71), DelegatedCluster.entry(site.fs, 72)]
     let before = try site.group.replica.status.last
-    try await site.group.setMemberCredentials(first.reversed())
+    try await site.group.credentialCopies.setMemberCredentials(first.reversed())
     #expect(try site.group.replica.status.last == before, "Nothing was different.")
 
-    try await site.group.setMemberCredentials([
+    try await site.group.credentialCopies.setMemberCredentials([
       first[0], DelegatedCluster.entry(second, 73), DelegatedCluster.entry(renewed, 74),
     ])
     func check() throws {
       let group = try site.group
-      #expect(group.wantedMembers == [site.nas.path, second.path, renewed.path])
-      #expect(group.isMember(second.credential) && group.isMember(renewed.credential))
+      #expect(group.members.wantedMembers == [site.nas.path, second.path, renewed.path])
+      #expect(group.roles.isMember(second.credential) && group.roles.isMember(renewed.credential))
       // The service's key has changed.
-      #expect(!group.confirms(site.fs.credential) && group.confirms(renewed.credential))
+      #expect(!group.roles.confirms(site.fs.credential) && group.roles.confirms(renewed.credential))
       #expect(group.credentials.entry(renewed.path)?.fileID == file(74))
     }
     try check()
@@ -118,17 +124,17 @@ struct NodeMeasurementsTests {
       try await site.reopen(orderly: orderly)
       try check()
     }
-    try await site.group.setMemberCredentials([first[0]])
+    try await site.group.credentialCopies.setMemberCredentials([first[0]])
     for orderly in [false, true] {
       let group = try site.group
-      #expect(group.wantedMembers == [site.nas.path])
-      #expect(!group.confirms(second.credential) && !group.confirms(renewed.credential))
+      #expect(group.members.wantedMembers == [site.nas.path])
+      #expect(!group.roles.confirms(second.credential) && !group.roles.confirms(renewed.credential))
       #expect(group.credentials.all.map(\.path) == [site.nas.path])
       try await site.reopen(orderly: orderly)
     }
     // The old credentials can return.
-    try await site.group.setMemberCredentials(first)
-    #expect(try site.group.confirms(site.fs.credential))
+    try await site.group.credentialCopies.setMemberCredentials(first)
+    #expect(try site.group.roles.confirms(site.fs.credential))
   }
 
   @Test("The last member's credential stays, even if the cluster above removes it")
@@ -137,9 +143,9 @@ struct NodeMeasurementsTests {
     let group = try site.group
     let others = [DelegatedCluster.entry(site.fs, 72)]
     // Without this member, no change could be committed any more.
-    await expectRefused(.processNeeded(site.nas.path)) { try await group.setMemberCredentials(others) }
-    #expect(group.wantedMembers == [site.nas.path])
-    try await group.setMemberCredentials([DelegatedCluster.entry(site.nas, 71)])
+    await expectRefused(.processNeeded(site.nas.path)) { try await group.credentialCopies.setMemberCredentials(others) }
+    #expect(group.members.wantedMembers == [site.nas.path])
+    try await group.credentialCopies.setMemberCredentials([DelegatedCluster.entry(site.nas, 71)])
     #expect(group.credentials.all.map(\.path) == [site.nas.path])
   }
 
@@ -240,18 +246,18 @@ struct NodeMeasurementsTests {
       try await site.apply(inode.commit(by: site.fs), by: site.fs)
     }
     let group = try site.group
-    #expect(group.confirms(eve.credential) && group.confirms(deep.credential))
-    #expect(!group.isMember(deep.credential) && group.hostsSectorsAnywhere(deep.credential))
+    #expect(group.roles.confirms(eve.credential) && group.roles.confirms(deep.credential))
+    #expect(!group.roles.isMember(deep.credential) && group.roles.hostsSectorsAnywhere(deep.credential))
     #expect(
-      group.filesystemServiceDirectory(of: deep.credential) == rack.fileID
-        && !group.isClusterWideFilesystemService(deep.credential))
+      group.roles.filesystemServiceDirectory(of: deep.credential) == rack.fileID
+        && !group.roles.isClusterWideFilesystemService(deep.credential))
     // Only the root cluster knows which generations were allocated.
     rack.attributes.servedByGeneration = 9
     try await site.apply(rack.commit(.attributes, by: deep), by: deep)
-    #expect(group.isAuthoritativeForCredential(eve.path) && group.isAuthoritativeForCredential(deep.path))
+    #expect(group.roles.isAuthoritativeForCredential(eve.path) && group.roles.isAuthoritativeForCredential(deep.path))
     // An unknown principal may be known to the cluster above.
     for text in ["/site-b/people/fay", "/site-b/rack/nas2", "/site-b/rack/people/gus"] {
-      #expect(!group.isAuthoritativeForCredential(path(text)), "\(text)")
+      #expect(!group.roles.isAuthoritativeForCredential(path(text)), "\(text)")
     }
   }
 }
@@ -263,34 +269,34 @@ struct RemotePrincipalTests {
     let site = try await DelegatedCluster()
     let (ann, bob) = (site.domain.ann, site.domain.bob)
     let group = try site.group
-    #expect(!group.confirms(ann.credential))
+    #expect(!group.roles.confirms(ann.credential))
     try site.confirm(ann)
-    #expect(group.confirms(ann.credential) && !group.confirms(bob.credential))
+    #expect(group.roles.confirms(ann.credential) && !group.roles.confirms(bob.credential))
     site.pass(.seconds(29))
-    #expect(group.confirms(ann.credential))
+    #expect(group.roles.confirms(ann.credential))
     try site.confirm(bob)
     site.pass(.seconds(2))
-    #expect(!group.confirms(ann.credential) && group.confirms(bob.credential))
+    #expect(!group.roles.confirms(ann.credential) && group.roles.confirms(bob.credential))
     group.remotePrincipals.forget(bob.path)
-    #expect(!group.confirms(bob.credential))
+    #expect(!group.roles.confirms(bob.credential))
     // Another principal at the same path.
     let other = try site.domain.principal(.user, "/ann")
     try site.confirm(other)
-    #expect(!group.confirms(ann.credential) && group.confirms(other.credential))
+    #expect(!group.roles.confirms(ann.credential) && group.roles.confirms(other.credential))
     group.remotePrincipals.confirm(
       .init(path: ann.path, keyID: ann.credential.keyID, kind: .process, services: [.filesystem]), for: .seconds(30))
-    #expect(!group.confirms(ann.credential))
+    #expect(!group.roles.confirms(ann.credential))
   }
 
   @Test("A principal whose credential would be stored here cannot be a guest")
   func stored() async throws {
     let site = try await DelegatedCluster()
     let group = try site.group
-    #expect(group.isAuthoritativeForCredential(site.nas.path))
+    #expect(group.roles.isAuthoritativeForCredential(site.nas.path))
     // Credentials in a delegated home may be stored above, so these can be remote principals while they are unknown
     // here.
     for text in ["/", "/node1", "/site-b", "/site-b/ann", "/site-b/a/b/c", "/site-bb/x", "/site-a/x"] {
-      #expect(!group.isAuthoritativeForCredential(path(text)), "\(text)")
+      #expect(!group.roles.isAuthoritativeForCredential(path(text)), "\(text)")
     }
 
     let test = try await InProcessCluster()
@@ -300,16 +306,16 @@ struct RemotePrincipalTests {
     let remotePrincipal = RemotePrincipals.RemotePrincipal(
       path: person.path, keyID: person.credential.keyID, kind: .user, services: [])
     root.remotePrincipals.confirm(remotePrincipal, for: .seconds(1_000))
-    #expect(root.isAuthoritativeForCredential(person.path) && !root.confirms(person.credential))
+    #expect(root.roles.isAuthoritativeForCredential(person.path) && !root.roles.confirms(person.credential))
     try await test.add(test.domain.principal(.process, "/site-b/nas1", services: [.sector]), to: directory.fileID)
-    #expect(!root.isAuthoritativeForCredential(person.path) && root.confirms(person.credential))
+    #expect(!root.roles.isAuthoritativeForCredential(person.path) && root.roles.confirms(person.credential))
     #expect(
-      root.isAuthoritativeForCredential(path("/site-b/fs1"))
-        && root.isAuthoritativeForCredential(path("/site-c/people/ann")))
+      root.roles.isAuthoritativeForCredential(path("/site-b/fs1"))
+        && root.roles.isAuthoritativeForCredential(path("/site-c/people/ann")))
     // Existing credentials stay valid.
     try await test.add(person, to: file(InProcessCluster.Inodes.staff))
     root.remotePrincipals.forget(person.path)
-    #expect(root.isAuthoritativeForCredential(person.path) && root.confirms(person.credential))
+    #expect(root.roles.isAuthoritativeForCredential(person.path) && root.roles.confirms(person.credential))
   }
 
   @Test(
@@ -326,18 +332,21 @@ struct RemotePrincipalTests {
       return principal.credential
     }
     let above = try remotePrincipal("/node7", .process, [.filesystem])
-    #expect(group.filesystemServiceDirectory(of: above) == home && group.isClusterWideFilesystemService(above))
-    #expect(!group.isMember(above) && !group.hostsSectorsAnywhere(above))
+    #expect(
+      group.roles.filesystemServiceDirectory(of: above) == home && group.roles.isClusterWideFilesystemService(above))
+    #expect(!group.roles.isMember(above) && !group.roles.hostsSectorsAnywhere(above))
     let beside = try remotePrincipal("/site-a/fs1", .process, [.filesystem, .sector])
-    #expect(group.filesystemServiceDirectory(of: beside) == nil && !group.isClusterWideFilesystemService(beside))
-    #expect(group.hostsSectorsAnywhere(beside) && !group.isMember(beside))
+    #expect(
+      group.roles.filesystemServiceDirectory(of: beside) == nil && !group.roles.isClusterWideFilesystemService(beside))
+    #expect(group.roles.hostsSectorsAnywhere(beside) && !group.roles.isMember(beside))
     let user = try remotePrincipal("/user7", .user, [.filesystem, .sector])
     #expect(
-      group.filesystemServiceDirectory(of: user) == nil && !group.hostsSectorsAnywhere(user) && group.confirms(user))
+      group.roles.filesystemServiceDirectory(of: user) == nil && !group.roles.hostsSectorsAnywhere(user)
+        && group.roles.confirms(user))
     let plain = try remotePrincipal("/node8", .process, [])
-    #expect(group.filesystemServiceDirectory(of: plain) == nil)
+    #expect(group.roles.filesystemServiceDirectory(of: plain) == nil)
     site.pass(.seconds(31))
-    #expect(group.filesystemServiceDirectory(of: above) == nil)
+    #expect(group.roles.filesystemServiceDirectory(of: above) == nil)
   }
 
   @Test("The number of guests is limited, and those that expire first are dropped first")

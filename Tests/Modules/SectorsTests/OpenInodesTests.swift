@@ -90,16 +90,16 @@ struct OpenInodesTests {
   func unlinkedBeforeRestart() async throws {
     let test = try await InProcessCluster()
     var inode = try await test.makeFile()
-    try await test.group.keepOpen([OpenInode(inode.fileID, opening: .random())], closed: [])
+    try await test.group.openFiles.keepOpen([OpenInode(inode.fileID, opening: .random())], closed: [])
     inode.links.parents = []
     inode.links.pending = PendingMark(directory: .rootDirectory, operation: nil, since: 1, isRemovedWhileOpen: true)
     try await test.apply(inode.commit(.links, by: test.domain.node), by: test.domain.node)
     try await test.reopen(orderly: false)
-    #expect(try await !test.group.removeUnlinkedFiles())
+    #expect(try await !NamelessFileCleanup(test.group).removeUnlinkedFiles())
     test.clockAdvance.withLock { $0 += LockLimits.lease * 1.01 }
     // In the order in which the leader does this regularly.
-    while try await test.group.removeExpiredLocks() {}
-    #expect(try await test.group.removeUnlinkedFiles())
+    while try await test.group.locks.removeExpiredLocks() {}
+    #expect(try await NamelessFileCleanup(test.group).removeUnlinkedFiles())
     #expect(try await test.group.possiblyStaleRecord(inode.fileID) == nil)
   }
 
@@ -119,13 +119,13 @@ struct OpenInodesTests {
     let unfinished = try await makeNameless(isRemovedWhileOpen: false)
     let open = OpenInode(try await makeNameless(isRemovedWhileOpen: true), opening: .random())
     let inodeCount = group.status().inodes
-    try await group.keepOpen([open], closed: [])
-    #expect(try await group.removeUnlinkedFiles())
-    #expect(try await !group.removeUnlinkedFiles())
+    try await group.openFiles.keepOpen([open], closed: [])
+    #expect(try await NamelessFileCleanup(group).removeUnlinkedFiles())
+    #expect(try await !NamelessFileCleanup(group).removeUnlinkedFiles())
     #expect(try await group.possiblyStaleRecord(closed) == nil)
     #expect(try await group.possiblyStaleRecord(open.fileID) != nil)
-    try await group.keepOpen([], closed: [open.handleID])
-    #expect(try await group.removeUnlinkedFiles())
+    try await group.openFiles.keepOpen([], closed: [open.handleID])
+    #expect(try await NamelessFileCleanup(group).removeUnlinkedFiles())
     #expect(try await group.possiblyStaleRecord(open.fileID) == nil)
     #expect(try await group.possiblyStaleRecord(unfinished) != nil)
     #expect(group.status().inodes == inodeCount - 2)

@@ -356,21 +356,21 @@ struct VerifiedCredentialTests {
         "/ann", "/bob", "/node1", "/staff/cleo",
       ])
     let dora = try test.domain.principal(.user, "/dora")
-    #expect(!group.confirms(dora.credential))
+    #expect(!group.roles.confirms(dora.credential))
     let added = try await test.add(dora, in: .rootDirectory)
-    #expect(group.confirms(dora.credential))
+    #expect(group.roles.confirms(dora.credential))
     // Principals are identified by key: another key at the same path is another principal.
-    #expect(!group.confirms(try test.domain.principal(.user, "/dora").credential))
+    #expect(!group.roles.confirms(try test.domain.principal(.user, "/dora").credential))
     try await test.reopen(orderly: false)
-    #expect(try test.group.confirms(dora.credential))
+    #expect(try test.group.roles.confirms(dora.credential))
     var removal = Commit()
     removal.removals = [added.fileID]
     try await test.apply(removal, by: test.domain.node)
-    #expect(try !test.group.confirms(dora.credential))
+    #expect(try !test.group.roles.confirms(dora.credential))
     try await test.reopen(orderly: true)
-    #expect(try !test.group.confirms(dora.credential))
-    #expect(try test.group.isMember(test.domain.node.credential))
-    #expect(try !test.group.isMember(test.domain.ann.credential))
+    #expect(try !test.group.roles.confirms(dora.credential))
+    #expect(try test.group.roles.isMember(test.domain.node.credential))
+    #expect(try !test.group.roles.isMember(test.domain.ann.credential))
   }
 
   @Test("Only a filesystem service commits a credential, once per path, signed by an authority")
@@ -454,7 +454,7 @@ struct VerifiedCredentialTests {
     let third = try process(3, services: [.filesystem])
     await #expect(throws: SectorError.self) { try await replace(third.file, by: second) }
     try await replace(third.file.replacing(addresses: moved), by: node)
-    #expect(try test.group.filesystemServiceDirectory(of: third.credential) == .rootDirectory)
+    #expect(try test.group.roles.filesystemServiceDirectory(of: third.credential) == .rootDirectory)
   }
 }
 

@@ -12,22 +12,24 @@ struct ReadConfirmationTests {
     let (group, other) = (try await InProcessCluster(), try await InProcessCluster())
     let (sectors, others) = (try group.group, try other.group)
     await ReadConfirmation.groupReads {
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
-      ReadConfirmation.noteConfirmation(of: sectors)
-      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: nil))
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(others, leadingIn: nil))
-      await ReadConfirmation.groupReads { #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7)) }
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
+      ReadConfirmation.noteConfirmation(of: sectors.log)
+      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(others.log, leadingIn: nil))
+      await ReadConfirmation.groupReads {
+        #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
+      }
       ReadConfirmation.requireNewConfirmation()
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
     }
-    ReadConfirmation.noteConfirmation(of: sectors)
-    #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
+    ReadConfirmation.noteConfirmation(of: sectors.log)
+    #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
   }
 
   private func end(
     _ sectors: SectorCluster, owing unconfirmedTerm: UInt64? = nil, _ body: () async throws(Never) -> Void
   ) async -> ReadConfirmation.ReadState {
-    await ReadConfirmation.deferringConfirmation(sectors, owing: unconfirmedTerm, body).state
+    await ReadConfirmation.deferringConfirmation(sectors.log, owing: unconfirmedTerm, body).state
   }
 
   @Test("A leader reads without confirmation, but records its term, and a changed term makes reads stale")
@@ -37,21 +39,23 @@ struct ReadConfirmationTests {
     let unconfirmed = ReadConfirmation.ReadState.unconfirmed(ObjectIdentifier(sectors), term: 7)
     #expect(await self.end(sectors) {} == .unread)
     // A follower confirms at once.
-    let asked = await self.end(sectors) { #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: nil)) }
+    let asked = await self.end(sectors) {
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil))
+    }
     #expect(asked == .unread)
     let kept = await self.end(sectors) {
-      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
-      await ReadConfirmation.groupReads { #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7)) }
+      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
+      await ReadConfirmation.groupReads { #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7)) }
       ReadConfirmation.requireNewConfirmation()
       #expect(ReadConfirmation.currentDeferred?.unconfirmedTerm == 7)
     }
     #expect(kept == unconfirmed)
     let lost = await self.end(sectors) {
-      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 8))
+      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 8))
       // A later confirmation does not cover earlier reads.
-      ReadConfirmation.noteConfirmation(of: sectors)
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 8))
+      ReadConfirmation.noteConfirmation(of: sectors.log)
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 8))
     }
     #expect(lost == .stale)
   }
@@ -61,21 +65,21 @@ struct ReadConfirmationTests {
     let group = try await InProcessCluster()
     let sectors = try group.group
     let committed = await self.end(sectors, owing: 7) {
-      #expect(ReadConfirmation.permitsCommit(to: sectors, in: 7))
-      ReadConfirmation.noteCommit(to: sectors, confirmsReads: true)
-      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: nil))
+      #expect(ReadConfirmation.permitsCommit(to: sectors.log, in: 7))
+      ReadConfirmation.noteCommit(to: sectors.log, confirmsReads: true)
+      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil))
       #expect(ReadConfirmation.currentDeferred == nil)
     }
     #expect(committed == .confirmed(ObjectIdentifier(sectors)))
     // An uncertain commit must not be repeated, and confirms nothing.
     let uncertain = await self.end(sectors, owing: 7) {
-      ReadConfirmation.noteCommit(to: sectors, confirmsReads: false)
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7))
+      ReadConfirmation.noteCommit(to: sectors.log, confirmsReads: false)
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7))
     }
     #expect(uncertain == .unread)
     let refused = await self.end(sectors, owing: 7) {
-      #expect(!ReadConfirmation.permitsCommit(to: sectors, in: 9))
-      #expect(!ReadConfirmation.permitsCommit(to: sectors, in: 7))
+      #expect(!ReadConfirmation.permitsCommit(to: sectors.log, in: 9))
+      #expect(!ReadConfirmation.permitsCommit(to: sectors.log, in: 7))
     }
     #expect(refused == .stale)
   }
@@ -85,10 +89,10 @@ struct ReadConfirmationTests {
     let group = try await InProcessCluster()
     let sectors = try group.group
     let (signal, end) = AsyncStream<Never>.makeStream()
-    let (task, _) = await ReadConfirmation.deferringConfirmation(sectors, owing: 7) { () async throws(Never) in
+    let (task, _) = await ReadConfirmation.deferringConfirmation(sectors.log, owing: 7) { () async throws(Never) in
       Task {
         for await _ in signal {}
-        return ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7)
+        return ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7)
       }
     }
     end.finish()
@@ -103,14 +107,14 @@ struct ReadConfirmationTests {
     await sectors.confirmingReads {
       count += 1
       // As if the group had changed its leader since.
-      if count == 1 { _ = ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 1 << 40) }
+      if count == 1 { _ = ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 1 << 40) }
     }
     #expect(count == 2)
     count = 0
     await sectors.confirmingReads {
       count += 1
-      _ = ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 1 << 40)
-      ReadConfirmation.noteCommit(to: sectors, confirmsReads: false)
+      _ = ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 1 << 40)
+      ReadConfirmation.noteCommit(to: sectors.log, confirmsReads: false)
     }
     #expect(count == 1)
   }
@@ -135,9 +139,9 @@ struct ReadConfirmationTests {
     try await sectors.confirmingReads { () async throws(SectorError) in
       count += 1
       // As on a follower that forwards a change to the leader, and must then see it.
-      ReadConfirmation.noteConfirmation(of: sectors)
+      ReadConfirmation.noteConfirmation(of: sectors.log)
       try await ReadConfirmation.confirm()
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 1 << 40))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 1 << 40))
     }
     #expect(count == 1)
   }
@@ -157,11 +161,11 @@ struct ReadConfirmationTests {
       await sectors.confirmingReads(for: [moment]) {
         attempts += 1
         // The second attempt does not use the confirmation of the outer operation.
-        if attempts == 2 { #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 7)) }
-        _ = ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 1 << 40)
+        if attempts == 2 { #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 7)) }
+        _ = ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 1 << 40)
       }
       #expect(attempts == 2)
-      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors, leadingIn: 1 << 40))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: 1 << 40))
     }
     #expect(count == 1)
   }

@@ -21,8 +21,8 @@ struct SectorDelegationTests {
     let other = try await test.makeFile(mode: 0o777, type: .directory)
     try await test.add(fs, to: made.fileID)
     let group = try test.group
-    let generation = try await group.allocateGeneration(claim: claim(1), for: nas.path)
-    let foreign = try await group.allocateGeneration(claim: claim(1), for: node.path)
+    let generation = try await group.generations.allocateGeneration(claim: claim(1), for: nas.path)
+    let foreign = try await group.generations.allocateGeneration(claim: claim(1), for: node.path)
 
     /// Expects that a change of a directory is refused.
     func refuse(
@@ -72,7 +72,7 @@ struct SectorDelegationTests {
     let stored = try await test.group.record(directory.fileID)
     #expect(stored?.attributes.part.servedByGeneration == generation)
     // The generation survives all other changes until a filesystem service above revokes it.
-    let second = try await test.group.allocateGeneration(claim: claim(2), for: nas.path)
+    let second = try await test.group.generations.allocateGeneration(claim: claim(2), for: nas.path)
     try await refuse(
       .invalidRecord(directory.fileID, .contradiction("served_by_generation")), directory, by: nas
     ) { $0.attributes.servedByGeneration = second }
@@ -99,7 +99,7 @@ struct SectorDelegationTests {
   func place() async throws {
     let test = try await InProcessCluster()
     let node = test.domain.node
-    let generation = try await test.group.allocateGeneration(claim: claim(1), for: node.path)
+    let generation = try await test.group.generations.allocateGeneration(claim: claim(1), for: node.path)
     let rules = AccessRules(owner: test.domain.ann.path, group: .root, mode: Mode(truncating: 0o755))
     var new = TestInode(try await test.number(), type: .directory, rules: rules)
     new.attributes.servedByGeneration = generation
@@ -122,7 +122,8 @@ struct SectorDelegationTests {
       let nas = try test.domain.principal(.process, "/site-b/nas\(number)", services: [.sector])
       try await test.add(nas, to: directory.fileID)
       var changed = directory
-      changed.attributes.servedByGeneration = try await group.allocateGeneration(claim: claim(number), for: nas.path)
+      changed.attributes.servedByGeneration = try await group.generations.allocateGeneration(
+        claim: claim(number), for: nas.path)
       commits.append((nas, try changed.commit(.attributes, by: nas)))
     }
     let outcomes = await withTaskGroup(of: Result<CommitSuccess, SectorError>.self) { tasks in
@@ -199,7 +200,8 @@ struct SectorDelegationTests {
         let inode = try await test.add(nas, to: directory.fileID)
         if number == 1 {
           var changed = directory
-          changed.attributes.servedByGeneration = try await group.allocateGeneration(claim: claim(1), for: nas.path)
+          changed.attributes.servedByGeneration = try await group.generations.allocateGeneration(
+            claim: claim(1), for: nas.path)
           commits.append((nas, try changed.commit(.attributes, by: nas)))
         }
         var removal = Commit()
@@ -227,9 +229,9 @@ struct GenerationTests {
     let test = try await InProcessCluster()
     let group = try test.group
     let processes = (1...3).map { path("/site-\($0)/nas") }
-    #expect(group.nextGeneration == 2)
+    #expect(group.generations.nextGeneration == 2)
     await expectRefused(.invalid(field: "claim")) {
-      _ = try await group.allocateGeneration(claim: [1], for: processes[0])
+      _ = try await group.generations.allocateGeneration(claim: [1], for: processes[0])
     }
     // Each claim is sent several times at once.
     struct Key: Hashable {
@@ -243,7 +245,7 @@ struct GenerationTests {
             tasks.addTask {
               (
                 Key(process: process, claim: number),
-                try await group.allocateGeneration(claim: claim(number), for: process)
+                try await group.generations.allocateGeneration(claim: claim(number), for: process)
               )
             }
           }
@@ -253,16 +255,16 @@ struct GenerationTests {
     }
     #expect(answers.count == 24 && answers.values.allSatisfy { $0.count == 1 })
     #expect(Set(answers.values.flatMap(\.self)) == Set((2...25).map { Generation($0) }))
-    #expect(group.nextGeneration == 26)
+    #expect(group.generations.nextGeneration == 26)
     for orderly in [false, true] {
       try await test.reopen(orderly: orderly)
-      #expect(try test.group.nextGeneration == (orderly ? 27 : 26))
+      #expect(try test.group.generations.nextGeneration == (orderly ? 27 : 26))
       for (key, generations) in answers {
-        let again = try await test.group.allocateGeneration(claim: claim(key.claim), for: key.process)
+        let again = try await test.group.generations.allocateGeneration(claim: claim(key.claim), for: key.process)
         #expect([again] == generations)
       }
       if !orderly {
-        #expect(try await test.group.allocateGeneration(claim: claim(9), for: processes[0]) == 26)
+        #expect(try await test.group.generations.allocateGeneration(claim: claim(9), for: processes[0]) == 26)
       }
     }
   }
@@ -273,15 +275,16 @@ struct GenerationTests {
     let process = path("/site-b/nas1")
     let limit = UInt8(SectorLimits.generationsPerProcessMax)
     for number in 1...limit {
-      _ = try await test.group.allocateGeneration(claim: claim(number), for: process)
+      _ = try await test.group.generations.allocateGeneration(claim: claim(number), for: process)
       if number == limit / 2 { try await test.reopen(orderly: false) }
     }
     let group = try test.group
     await expectRefused(.limitReached("generations", limit: 64)) {
-      _ = try await group.allocateGeneration(claim: claim(limit + 1), for: process)
+      _ = try await group.generations.allocateGeneration(claim: claim(limit + 1), for: process)
     }
-    #expect(try await group.allocateGeneration(claim: claim(limit), for: process).rawValue == 65)
-    #expect(try await group.allocateGeneration(claim: claim(limit), for: path("/site-c/nas1")).rawValue == 66)
+    #expect(try await group.generations.allocateGeneration(claim: claim(limit), for: process).rawValue == 65)
+    #expect(
+      try await group.generations.allocateGeneration(claim: claim(limit), for: path("/site-c/nas1")).rawValue == 66)
   }
 
   @Test("Generations stay unique while leadership changes", arguments: Seeds.random(1))
@@ -298,7 +301,7 @@ struct GenerationTests {
         for _ in 0..<3 {
           try await Task.sleep(for: .milliseconds(200))
           let leader = cluster.members[try await cluster.leader()].group
-          _ = try? await leader.transferLeadership(to: nil)
+          _ = try? await LeadershipTransfer(leader).transferLeadership(to: nil)
         }
         return try await tasks.reduce([], +)
       }
@@ -328,7 +331,7 @@ struct GenerationTests {
         let member = Int.random(in: 0..<3, using: &random)
         do throws(SectorError) {
           let group = cluster.members[member].group
-          let generation = try await group.allocateGeneration(claim: claim(number), for: process)
+          let generation = try await group.generations.allocateGeneration(claim: claim(number), for: process)
           answers.append(Answer(process: process, claim: number, generation: generation))
           break
         } catch {

@@ -63,7 +63,7 @@ struct SectorRecoveryTests {
     func refound(_ warrant: RecoveryWarrant) async throws {
       let store = try self.open(appliesLog: true)
       defer { store.stopWithoutCheckpoint() }
-      try await SectorCluster.makeStoreSoleMember(store, as: path("/node1"), term: 1 << 20, warrant: warrant)
+      try await ClusterRecovery.makeStoreSoleMember(store, as: path("/node1"), term: 1 << 20, warrant: warrant)
     }
   }
 
@@ -77,11 +77,11 @@ struct SectorRecoveryTests {
     #expect(group.replica.leader == nil && group.incarnation == .first)
 
     let good = try survivor.warrant(2)
-    #expect(try group.verifyRecoveryWarrant(good.bytes) == good)
-    #expect(try group.verifyRecoveryWarrant(survivor.warrant(9).bytes)?.incarnation == 9)
+    #expect(try ClusterRecovery(group).verifyRecoveryWarrant(good.bytes) == good)
+    #expect(try ClusterRecovery(group).verifyRecoveryWarrant(survivor.warrant(9).bytes)?.incarnation == 9)
     func refusal(_ bytes: [UInt8]) -> RecoveryError? {
       do throws(RecoveryError) {
-        _ = try group.verifyRecoveryWarrant(bytes)
+        _ = try ClusterRecovery(group).verifyRecoveryWarrant(bytes)
         return nil
       } catch {
         return error
@@ -115,17 +115,17 @@ struct SectorRecoveryTests {
     #expect(try store.fact("last") == [1])
     #expect(try await group.record(.rootDirectory) != nil)
     #expect(try await group.allocateInodes(1) > 0)
-    #expect(group.clusterStatus().incarnation.number == GroupIncarnation(2))
+    #expect(ClusterStatus(of: group).incarnation.number == GroupIncarnation(2))
     #expect(group.replica.status.leadership.term.rawValue > 1 << 20)
 
     // Repeating the same warrant changes nothing. Another one is refused while the cluster has a leader or had one in
     // this incarnation.
-    #expect(try group.verifyRecoveryWarrant(warrant.bytes) == nil)
+    #expect(try ClusterRecovery(group).verifyRecoveryWarrant(warrant.bytes) == nil)
     #expect(throws: RecoveryError.refused(.leaderKnown)) {
-      _ = try group.verifyRecoveryWarrant(survivor.warrant(3).bytes)
+      _ = try ClusterRecovery(group).verifyRecoveryWarrant(survivor.warrant(3).bytes)
     }
     #expect(throws: RecoveryError.refused(.notNewer)) {
-      _ = try group.verifyRecoveryWarrant(
+      _ = try ClusterRecovery(group).verifyRecoveryWarrant(
         survivor.domain.warrant(2, process: "/node1", member: survivor.member, time: 7).bytes)
     }
   }

@@ -207,7 +207,7 @@ struct SiteServiceTests {
       let (isThere, isOwnApplied) = (try await find(acted, as: second), try await find(own, as: ann))
       #expect(isThere && !isOwnApplied)
       // Ann's own sessions stay, however many the service opens.
-      let owner = try #require(group.sessionOwner(ann.path, actedForBy: fs.credential))
+      let owner = try #require(group.roles.sessionOwner(ann.path, actedForBy: fs.credential))
       try await withThrowingTaskGroup(of: Void.self) { tasks in
         for number in 0..<UInt16(group.store.configuration.sessionsPerOwnerMax + 8) {
           let session = claim(0).dropLast(2) + [UInt8(number >> 8), UInt8(number & 255)]

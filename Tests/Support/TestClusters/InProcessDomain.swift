@@ -76,7 +76,8 @@ package final class InProcessDomain: Certifier, Sendable {
     serving path: TreePath, by process: TestPrincipal, _ admission: Filesystem.JoinData, below root: SectorCluster,
     _ body: (SectorCluster) async throws -> Void
   ) async throws {
-    let generation = try await root.allocateGeneration(claim: [UInt8](repeating: 7, count: 16), for: process.path)
+    let generation = try await root.generations.allocateGeneration(
+      claim: [UInt8](repeating: 7, count: 16), for: process.path)
     let store = "\(self.scratch.path)/store-\(generation.rawValue)"
     try SectorStore.create(at: store, StoreConfiguration(generation: generation.rawValue))
     let entry = CredentialEntry(

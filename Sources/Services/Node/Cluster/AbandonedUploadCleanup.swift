@@ -19,7 +19,8 @@ struct AbandonedUploadCleanup: ServiceLifecycle.Service {
       var scan = AbandonedUploadScan()
       while (try? await ProcessWideTimer.next(every: Self.interval)) != nil {
         // After a failure, the next round or the next leader continues.
-        guard self.cluster.isLeading, let count = try? await self.cluster.removeAbandonedUploads(&scan), count > 0
+        guard self.cluster.isLeading,
+          let count = try? await NamelessFileCleanup(self.cluster).removeAbandonedUploads(&scan), count > 0
         else { continue }
         self.logger.info("removed unfinished files", metadata: ["count": "\(count)"])
       }

@@ -49,7 +49,9 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     while !Task.isCancelled {
       if self.mustBeginRecordingRemovals {
         // A new leader waits here until it has committed its first entry, which may never happen.
-        try? await cancelWhenGracefulShutdown { try await self.cluster.beginRecordingCredentialRemovals() }
+        try? await cancelWhenGracefulShutdown {
+          try await self.cluster.credentialRemovals.beginRecordingCredentialRemovals()
+        }
       }
       revision = await self.writeIfChanged(&known, after: revision)
       let written = revision
@@ -89,14 +91,16 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     }
   }
 
-  private var mustBeginRecordingRemovals: Bool { self.cluster.isLeading && !self.cluster.recordsCredentialRemovals }
+  private var mustBeginRecordingRemovals: Bool {
+    self.cluster.isLeading && !self.cluster.credentialRemovals.recordsCredentialRemovals
+  }
 
   /// Adds the file's entries to the cluster, because an old copy of the store lacks the latest removals. With other
   /// members this is not needed: the log has them.
   private func restoreFormerCredentials(_ known: FormerCredentials) async {
     guard self.cluster.replica.status.membership.members == [self.cluster.replica.member] else { return }
     do {
-      let count = try await self.cluster.remember(known)
+      let count = try await self.cluster.credentialRemovals.remember(known)
       if count > 0 {
         self.logger.warning(
           "the store does not have the latest removals of credentials; they stay in force",

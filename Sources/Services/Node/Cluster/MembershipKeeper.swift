@@ -69,7 +69,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       await withDiscardingTaskGroup { tasks in
         let (rounds, round) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         tasks.addTask { for await _ in self.cluster.clusterChanges { round.yield() } }
-        tasks.addTask { await self.cluster.logViolations(to: self.logger) }
+        tasks.addTask { await ViolationLogFilter.logViolations(in: self.cluster, to: self.logger) }
         tasks.addTask {
           while !Task.isCancelled {
             round.yield()
@@ -84,7 +84,9 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   /// Whether the state has changed since the last check, or that check left work to do.
   private var mayHaveWork: Bool {
-    guard self.cluster.stateRevision == self.state.withLock({ $0.lastIdleRevision }), !self.cluster.hasDepartures else {
+    guard self.cluster.stateRevision == self.state.withLock({ $0.lastIdleRevision }),
+      !self.cluster.members.hasDepartures
+    else {
       return true
     }
     return self.cluster.isLeading && self.hasSilentMember(self.cluster.replica.status)
@@ -110,7 +112,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
     guard status.leadership.role == .leader else { return }
     self.logNewTerm(status)
-    guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.wantedMembers else {
+    guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.members.wantedMembers else {
       // The leader's first entry may need a member that can continue only from a snapshot.
       return self.sendSnapshots(&tasks)
     }
@@ -140,8 +142,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   private func connectPeers(_ status: ReplicaStatus) {
     let peers = status.membership.members.compactMap { member -> MemberPeer? in
-      guard member != self.cluster.replica.member, let path = self.cluster.path(of: member) else { return nil }
-      return MemberPeer(id: member, path: path, addresses: self.cluster.addresses(of: path))
+      guard member != self.cluster.replica.member, let path = self.cluster.members.path(of: member) else { return nil }
+      return MemberPeer(id: member, path: path, addresses: self.cluster.members.addresses(of: path))
     }
     self.connections.updatePeers(to: peers)
     // A store that has failed does not know the paths of members.
@@ -154,7 +156,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private func memberAskingIfUnknown(at path: TreePath, _ status: ReplicaStatus, _ tasks: inout DiscardingTaskGroup)
     -> MemberID?
   {
-    let known = status.membership.members.first { self.cluster.path(of: $0) == path }
+    let known = status.membership.members.first { self.cluster.members.path(of: $0) == path }
     let now = MonotonicClock.now.nanoseconds
     let lastHeard = status.members.first { $0.member == known }?.lastHeard.nanoseconds ?? 0
     if let known, lastHeard + Self.silenceBeforeIdentityQuery > now, self.mayHaveStore(path) { return known }
@@ -196,7 +198,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
 
   private func requestIdentity(_ path: TreePath) async throws -> MemberIdentity {
     try await self.connections.introduceReturningIdentity(
-      MemberIdentity(of: self.cluster, self.ownRun), to: path, at: self.cluster.addresses(of: path))
+      MemberIdentity(of: self.cluster, self.ownRun), to: path, at: self.cluster.members.addresses(of: path))
   }
 
   private func queryIdentity(_ path: TreePath) async {
@@ -223,11 +225,11 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     let next = MembershipPlan.nextMembership(
       status, wanted: wanted, at: MonotonicClock.now,
       memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold,
-      released: self.cluster.memberPermittedToDropStore)
+      released: self.cluster.storeReleases.memberPermittedToDropStore)
     guard let target = next else { return }
     do {
       // Store the members' paths first, so that every member can connect to them.
-      for member in target.members where self.cluster.path(of: member) == nil {
+      for member in target.members where self.cluster.members.path(of: member) == nil {
         let path = self.state.withLock { state in
           state.identities.first { $0.value.presentOrFutureMember == member }?.key
         }
@@ -244,7 +246,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   }
 
   private func names(_ members: [MemberID]) -> String {
-    members.map { member in self.cluster.path(of: member).map { "\($0)" } ?? "\(member.rawValue)" }
+    members.map { member in self.cluster.members.path(of: member).map { "\($0)" } ?? "\(member.rawValue)" }
       .joined(separator: " ")
   }
 
@@ -270,7 +272,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         return try await SnapshotSender.send(
           snapshot, of: self.cluster.store, from: self.cluster.replica.member, incarnation: self.cluster.incarnation,
           generation: self.cluster.generation.rawValue, to: peer, dialer: self.dialer,
-          heal: { [cluster] in await cluster.healForSnapshot($0) })
+          heal: { [cluster] in await cluster.healing.healForSnapshot($0) })
       } catch {
         // The member has the snapshot, but the answer to an earlier attempt was lost.
         if (error as? StatusDetails)?.reason == "NOT_NEEDED" { return }
@@ -343,11 +345,11 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private func sendSnapshot(to member: MemberID) async {
     var index: StoreLogIndex?
     var isRefused = false
-    if let path = self.cluster.path(of: member), await self.answersBeforeSnapshot(path) {
+    if let path = self.cluster.members.path(of: member), await self.answersBeforeSnapshot(path) {
       do {
         let snapshot = try await self.cluster.store.snapshot(keepsLog: true)
         defer { snapshot.close() }
-        let peer = MemberPeer(id: member, path: path, addresses: self.cluster.addresses(of: path))
+        let peer = MemberPeer(id: member, path: path, addresses: self.cluster.members.addresses(of: path))
         self.logger.info(
           "sending a snapshot", metadata: ["to": "\(path)", "index": "\(snapshot.index.rawValue)"])
         try await self.send(snapshot, to: peer)

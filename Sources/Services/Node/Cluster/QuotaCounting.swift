@@ -8,6 +8,6 @@ struct QuotaCounting: ServiceLifecycle.Service {
   let cluster: SectorCluster
 
   func run() async throws {
-    await cancelWhenGracefulShutdown { await self.cluster.runQuotaCounting() }
+    await cancelWhenGracefulShutdown { await self.cluster.quotas.runQuotaCounting() }
   }
 }

@@ -374,12 +374,12 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     guard status.membership.members.count > 1 else { return .refused("there is no other member") }
     if status.leadership.role == .leader {
       // The leader decides whether the cluster needs a damaged store. So another member must lead first.
-      _ = try? await self.cluster.transferLeadership(to: nil)
+      _ = try? await LeadershipTransfer(self.cluster).transferLeadership(to: nil)
       guard self.cluster.replica.leader != self.cluster.replica.member else {
         return .refused(DamagedStoreReleaseRequester.refusalText(for: .leads))
       }
     }
-    guard let leader = self.cluster.leader, leader.path != self.cluster.memberPath else {
+    guard let leader = self.cluster.members.leader, leader.path != self.cluster.memberPath else {
       return .refused("the cluster has no leader")
     }
     return await self.release.ask([leader])

@@ -15,9 +15,12 @@ struct StaleLockCleanup: ServiceLifecycle.Service {
     await cancelWhenGracefulShutdown {
       while (try? await ProcessWideTimer.next(every: Self.interval)) != nil {
         // After a failure, the next round or the next leader continues.
-        while self.cluster.isLeading, !Task.isCancelled, (try? await self.cluster.removeExpiredLocks()) ?? false {}
+        while self.cluster.isLeading, !Task.isCancelled, (try? await self.cluster.locks.removeExpiredLocks()) ?? false {
+        }
         self.cluster.leases.removeExpired()
-        while self.cluster.isLeading, !Task.isCancelled, (try? await self.cluster.removeUnlinkedFiles()) ?? false {}
+        while self.cluster.isLeading, !Task.isCancelled,
+          (try? await NamelessFileCleanup(self.cluster).removeUnlinkedFiles()) ?? false
+        {}
       }
     }
   }

@@ -19,16 +19,14 @@ struct ViolationLogFilter {
     self.lastLogged[violation] = now
     return true
   }
-}
 
-extension SectorCluster {
   /// Logs violations by other members, or by this one, until the task is cancelled.
-  func logViolations(to logger: Logger) async {
+  static func logViolations(in cluster: SectorCluster, to logger: Logger) async {
     var notes = ViolationLogFilter()
-    for await violation in self.protocolViolations where notes.shouldLog(violation, at: .now) {
+    for await violation in cluster.protocolViolations where notes.shouldLog(violation, at: .now) {
       // This member's own disk has lost the entry, and the other member is right. `ScrubKeeper` handles the loss.
-      if violation.kind == .commitBeyondLog, self.replica.firstLostEntry != nil { continue }
-      let member = violation.member.map { self.path(of: $0).map { "\($0)" } ?? "\($0.rawValue)" }
+      if violation.kind == .commitBeyondLog, cluster.replica.firstLostEntry != nil { continue }
+      let member = violation.member.map { cluster.members.path(of: $0).map { "\($0)" } ?? "\($0.rawValue)" }
       logger.error(
         "ignored a message that breaks the rules of the consensus",
         metadata: ["member": "\(member ?? "this one")", "violation": "\(violation.kind)"])

@@ -108,7 +108,7 @@ struct GenerationClaim: Sendable {
           member: SectorCluster.SigningMember(credential: identity.credential, key: identity.keys.signing),
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
-        try await cluster.inheritQuotas(limits ?? [])
+        try await cluster.quotas.inheritQuotas(limits ?? [])
       } catch {
         store.stopWithoutCheckpoint()
         throw error

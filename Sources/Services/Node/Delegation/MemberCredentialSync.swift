@@ -62,7 +62,7 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
   private func syncAsLeader(_ state: inout State) async {
     do throws(SectorError) {
       guard let entries = try await self.readCredentialsIfComplete(&state) else { return }
-      try await self.cluster.setMemberCredentials(entries.values.sorted { $0.path < $1.path })
+      try await self.cluster.credentialCopies.setMemberCredentials(entries.values.sorted { $0.path < $1.path })
       // Revoked members have left the cluster by now, so their messages need not be refused.
       self.inbox.setRefusedLeaders([])
     } catch {
@@ -96,7 +96,7 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
   }
 
   private func deposeRevokedLeader(_ state: inout State) async {
-    let leader = self.cluster.replica.leader.flatMap { self.cluster.path(of: $0) }
+    let leader = self.cluster.replica.leader.flatMap { self.cluster.members.path(of: $0) }
     if let leader, state.revoked.paths.contains(leader), state.asked != leader {
       state.asked = leader
       self.logger.warning(
@@ -106,7 +106,9 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
     }
     var members: Set<MemberID> = []
     for path in state.revoked.paths {
-      if let member = self.cluster.member(at: path), member != self.cluster.replica.member { members.insert(member) }
+      if let member = self.cluster.members.member(at: path), member != self.cluster.replica.member {
+        members.insert(member)
+      }
     }
     self.inbox.setRefusedLeaders(members)
   }
@@ -114,7 +116,7 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
   /// Asks the leader to make this member lead. The leader may be an honest process that does not know yet that it was
   /// removed. In a cluster of two, this is the only way, because both votes are needed.
   private func askToHandOver(_ leader: TreePath) async {
-    for address in self.cluster.addresses(of: leader) {
+    for address in self.cluster.members.addresses(of: leader) {
       do {
         return try await self.leaderDialer.withConnection(to: address, expecting: leader) { connection in
           var options = CallOptions.defaults

@@ -40,7 +40,7 @@ struct ParentWatch: ServiceLifecycle.Service {
           try? await self.ancestors.refresh()
           // The owners of the home and the root directory may operate the cluster, and principals with the home's key
           // may read the stored data.
-          self.cluster.noteHomeAttributes(from: self.ancestors)
+          self.cluster.roles.noteHomeAttributes(from: self.ancestors)
           await self.createSuperblockIfMissing()
         }
         if round % Self.roundsPerParentCacheWrite == 0 {
@@ -72,7 +72,7 @@ struct ParentWatch: ServiceLifecycle.Service {
   }
 }
 
-extension SectorCluster {
+extension CallerRoles {
   /// Passes the present copies of the home's and the root directory's attributes to the cluster, if there are any.
   func noteHomeAttributes(from ancestors: AncestorCache) {
     let records = ancestors.records

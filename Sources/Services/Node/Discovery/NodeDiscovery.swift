@@ -39,7 +39,7 @@ struct NodeDiscovery: Sendable {
       parent: parent?.home.ancestors.last?.path,
       Operators(home: answers.home) { () async throws(FilesystemError) in
         if let ancestors { return try await ancestors.homeAndRootOwners() }
-        return try await cluster.knownOwners()
+        return try await Self.knownOwners(in: cluster)
       })
   }
 
@@ -84,14 +84,12 @@ struct NodeDiscovery: Sendable {
   }
 
   var handler: DiscoveryServiceHandler { DiscoveryServiceHandler(self.responder, routes: self.processFinder) }
-}
 
-extension SectorCluster {
   /// The owner of the root directory, for a member of its cluster. Uses the records that this member has applied, so it
   /// works without a leader.
-  fileprivate func knownOwners() async throws(FilesystemError) -> HomeAndRootOwners {
+  private static func knownOwners(in cluster: SectorCluster) async throws(FilesystemError) -> HomeAndRootOwners {
     let record: InodeRecord?
-    do { record = try await self.possiblyStaleRecord(.rootDirectory) } catch { throw .sector(error) }
+    do { record = try await cluster.possiblyStaleRecord(.rootDirectory) } catch { throw .sector(error) }
     guard let owner = record?.attributes.part.rules.owner else { throw .parentUnreachable }
     return HomeAndRootOwners(home: owner, root: owner)
   }

@@ -205,7 +205,7 @@ struct NodeMetrics: Sendable {
   // MARK: The cluster
 
   private func clusterFamilies(_ cluster: SectorCluster) -> [MetricFamily] {
-    let status = cluster.clusterStatus()
+    let status = ClusterStatus(of: cluster)
     let replica = status.replica
     func gauge(_ name: String, _ help: String, _ value: MetricFamily.Value) -> MetricFamily {
       MetricFamily("blocktree_cluster_\(name)", .gauge, help: help, value)

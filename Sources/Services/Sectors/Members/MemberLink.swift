@@ -4,6 +4,7 @@ internal import BlocktreeSchema
 internal import Foundation
 internal import GRPCCore
 internal import Raft
+internal import Support
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
@@ -113,8 +114,7 @@ final class MemberLink: Sendable {
 
   /// - Parameter broke: called when an open stream has broken.
   private func keepOpen(_ broke: () -> Void) async {
-    var random = SystemRandomNumberGenerator()
-    var backoff = MemberLimits.initialBackoff
+    var backoff = Backoff(from: MemberLimits.initialBackoff, to: MemberLimits.maxBackoff)
     var attempt = 0
     while self.resumeQueueingUnlessClosed() {
       let start = ContinuousClock.now
@@ -125,12 +125,11 @@ final class MemberLink: Sendable {
       // A stream that lasted for a while does not count as a failed attempt. A slow attempt to connect does, and the
       // next one uses another address.
       if wasOpen, start.duration(to: .now) > MemberLimits.maxBackoff {
-        backoff = MemberLimits.initialBackoff
+        backoff.reset()
       } else {
         attempt += 1
       }
-      guard (try? await Task.sleep(for: backoff * Double.random(in: 0.5...1, using: &random))) != nil else { break }
-      backoff = min(backoff * 2, MemberLimits.maxBackoff)
+      guard (try? await Task.sleep(for: backoff.next() * Double.random(in: 0.5...1))) != nil else { break }
     }
     self.close()
   }
@@ -151,15 +150,14 @@ final class MemberLink: Sendable {
     }
     guard isFirst else { return }
     defer { self.state.withLock { $0.isProbingForProcessEnd = false } }
-    var pause = MemberLimits.initialListenerProbePause
+    var backoff = Backoff(from: MemberLimits.initialListenerProbePause, to: MemberLimits.maxBackoff)
     while !Task.isCancelled, self.state.withLock({ !$0.isOpen && !$0.isClosed }) {
       switch await self.probeMemberPorts() {
       case .refused: return self.callbacks.processEnded(self.peer.id)
       case .notTried: return
       case .listening, .unknown: break
       }
-      guard (try? await Task.sleep(for: pause)) != nil else { return }
-      pause = min(pause * 2, MemberLimits.maxBackoff)
+      guard (try? await backoff.sleep()) != nil else { return }
     }
   }
 

@@ -140,7 +140,7 @@ package enum SnapshotSender {
     _ heal: @escaping @Sendable (DamagePlace) async -> Bool, after cursor: SnapshotCursor?
   ) async throws(StoreError) -> Page {
     do throws(StoreError) {
-      return try await SectorCluster.readHealing(heal) { (lostGroups) throws(StoreError) in
+      return try await ReadHealing.readHealing(heal) { (lostGroups) throws(StoreError) in
         try await store.runOnReaderThread { () throws(StoreError) in
           let (items, next) = try snapshot.items(
             after: cursor, byteCountMax: SnapshotLimits.diskBatchByteCount, lostGroups: lostGroups)

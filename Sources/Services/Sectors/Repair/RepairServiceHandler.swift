@@ -38,7 +38,8 @@ package struct RepairServiceHandler: Blocktree_V1_RepairService.SimpleServicePro
   package func fetchBlocks(
     request: Blocktree_V1_FetchBlocksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FetchBlocksResponse {
-    guard case .credential(let caller) = context.caller, caller.kind == .process, self.cluster.isMember(caller) else {
+    guard case .credential(let caller) = context.caller, caller.kind == .process, self.cluster.roles.isMember(caller)
+    else {
       throw MemberError.permissionDenied
     }
     let generation = self.cluster.generation.rawValue

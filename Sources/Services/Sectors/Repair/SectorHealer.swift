@@ -273,8 +273,8 @@ extension SectorHealer {
     let members = cluster.replica.status.membership.members.filter { $0 != cluster.replica.member }
     let sorted = members.filter { $0 == leader } + members.filter { $0 != leader }
     return sorted.compactMap { member in
-      guard let path = cluster.path(of: member) else { return nil }
-      return MemberPeer(id: member, path: path, addresses: cluster.addresses(of: path))
+      guard let path = cluster.members.path(of: member) else { return nil }
+      return MemberPeer(id: member, path: path, addresses: cluster.members.addresses(of: path))
     }
   }
 }

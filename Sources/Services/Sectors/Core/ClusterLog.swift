@@ -1,0 +1,273 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Foundation
+internal import Inodes
+internal import Raft
+internal import Replication
+internal import SectorStore
+internal import Traces
+
+/// The part of the core that features use: it proposes changes, confirms reads, and reads records and facts.
+final class ClusterLog: Sendable {
+  let store: SectorStore
+  let replica: ReplicaDriver
+  let home: ClusterHome
+  let members: ClusterMembers
+  private let leases: LeaseKeeper
+  private let state: LeaderState
+  let now: @Sendable () -> Int64
+  let monotonicNow: @Sendable () -> ContinuousClock.Instant
+  let generation: Generation
+
+  init(
+    store: SectorStore, replica: ReplicaDriver, home: ClusterHome, members: ClusterMembers, leases: LeaseKeeper,
+    state: LeaderState, now: @escaping @Sendable () -> Int64,
+    monotonicNow: @escaping @Sendable () -> ContinuousClock.Instant
+  ) {
+    self.store = store
+    self.replica = replica
+    self.home = home
+    self.members = members
+    self.leases = leases
+    self.state = state
+    self.now = now
+    self.monotonicNow = monotonicNow
+    self.generation = Generation(store.configuration.generation)
+  }
+
+  /// Appends a change to the log. Does not block, so it can run under the lock of ``LeaderState``.
+  ///
+  /// - Parameter term: the term on whose state the change is based; nil if it is valid in any.
+  func propose(_ change: Change, in term: UInt64?) throws(SectorError) -> PendingChange {
+    try self.translating(self.replica.propose(change, term: term))
+  }
+
+  /// Proposes facts, and waits until they are durable on a majority.
+  @discardableResult
+  func write(_ facts: [Change.Fact], in term: UInt64?) async throws(SectorError) -> StoreLogIndex {
+    try await self.waitUntilDurable(self.propose(Change(facts: facts), in: term))
+  }
+
+  /// Runs `body` under the lock that orders proposals.
+  func inOrder<Value: Sendable, Failure>(_ body: (LeaderState.View) throws(Failure) -> Value) throws(Failure) -> Value {
+    try self.state.withLock { state throws(Failure) in try body(LeaderState.View(state)) }
+  }
+
+  /// Evaluates a call of the store or the replica, and translates its error.
+  func translating<Value>(_ call: @autoclosure () throws(StoreError) -> Value) throws(SectorError) -> Value {
+    do { return try call() } catch { throw self.error(error) }
+  }
+
+  func fact(_ key: String) throws(SectorError) -> [UInt8]? { try self.translating(self.store.fact(key)) }
+
+  func facts(prefix: String) throws(SectorError) -> [String: [UInt8]] {
+    try self.translating(self.store.facts(prefix: prefix))
+  }
+
+  /// Runs a blocking read on a thread of the store.
+  func readFromDisk<Value: Sendable>(
+    _ read: @escaping @Sendable (SectorStore) throws(StoreError) -> Value
+  ) async throws(SectorError) -> Value {
+    do { return try await self.store.runOnReaderThread { () throws(StoreError) in try read(self.store) } } catch {
+      throw self.error(error)
+    }
+  }
+
+  static let nextInodeFactKey = "superblock.next-inode"
+  static let inodeCountFactKey = "inodes"
+
+  /// The next inode number to allocate, and the number of inodes.
+  static func inodeCounts(_ store: SectorStore) throws(StoreError) -> (nextInode: UInt64, inodes: UInt64) {
+    // Lower numbers belong to the superblock and the root directory.
+    (
+      try store.storedNumber(self.nextInodeFactKey) ?? InodeNumber.domainRoot.rawValue + 1,
+      try store.storedNumber(self.inodeCountFactKey) ?? 0
+    )
+  }
+
+  /// The newest durable record; nil if the inode does not exist.
+  func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
+    try await self.waitUntilCurrent()
+    return try await self.possiblyStaleRecord(file)
+  }
+
+  /// The newest record that this member has applied. Other members may have a newer one.
+  func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
+    try await self.possiblyStaleRecord(file) { self.error($0) }
+  }
+
+  func possiblyStaleRecord(
+    _ file: FileID, translating translate: (StoreError) -> SectorError
+  ) async throws(SectorError) -> InodeRecord? {
+    try self.requireOwnGeneration(file)
+    let stored: StoredRecord?
+    do throws(StoreError) {
+      switch try self.store.recordIfInMemory(file.inode.rawValue) {
+      case .known(let record): stored = record
+      case .onDisk:
+        let store = self.store
+        stored = try await store.runOnReaderThread { () throws(StoreError) in try store.record(file.inode.rawValue) }
+      }
+    } catch {
+      throw translate(error)
+    }
+    guard let stored else { return nil }
+    if let known = self.state.withLock({ $0.records.cachedRecord(file.inode, bytes: stored.bytes) }) { return known }
+    let record: InodeRecord
+    do { record = try InodeRecord(serialized: stored.bytes) } catch { throw .dataLoss(file, place: .record) }
+    guard record.fileID == file, record.version.rawValue == stored.version else {
+      throw .dataLoss(file, place: .record)
+    }
+    self.state.withLock { $0.records.insert(record, bytes: stored.bytes) }
+    return record
+  }
+
+  func requireOwnGeneration(_ file: FileID) throws(SectorError) {
+    guard file.generation == self.generation else { throw .wrongGeneration(file.generation) }
+  }
+
+  /// Waits until a change is durable and applied.
+  @discardableResult
+  func waitUntilDurable(_ pending: PendingChange) async throws(SectorError) -> StoreLogIndex {
+    self.replica.flush()
+    do { return try await pending.waitUntilApplied() } catch { throw self.error(error) }
+  }
+
+  /// Whether this member still leads in the same term, so that no other member has led since.
+  func hasLed(since term: UInt64) async -> Bool {
+    guard self.replica.readyLeadingTerm == term else { return false }
+    if !self.replica.isReadConfirmed {
+      let span = RecordedSpan.begin("confirm")
+      defer { span?.end() }
+      if (try? await self.replica.catchUpForRead()) == nil { return false }
+    }
+    // Terms only increase, so the same term means that this member has led all the time.
+    return self.replica.readyLeadingTerm == term
+  }
+
+  /// Returns when this member has applied every commit that was answered before the call.
+  func waitUntilCurrent() async throws(SectorError) {
+    if self.replica.isReadConfirmed { return }
+    if ReadConfirmation.isConfirmedOrDeferrable(self, leadingIn: self.replica.readyLeadingTerm) { return }
+    let span = RecordedSpan.begin("confirm")
+    defer { span?.end() }
+    await self.replica.waitForLeader(Self.leaderWaitTimeout)
+    do { try await self.replica.catchUpForRead() } catch { throw self.error(error) }
+    ReadConfirmation.noteConfirmation(of: self)
+  }
+
+  /// How long to wait for a leader. Enough for a normal election. A caller that would wait longer can ask another
+  /// member instead.
+  private static let leaderWaitTimeout = Duration.milliseconds(400)
+
+  /// Checks that this member leads the cluster, and has applied everything that it needs to validate commits.
+  ///
+  /// - Returns: the term in which it leads.
+  @discardableResult
+  func requireLeadingTerm() async throws(SectorError) -> UInt64 {
+    while true {
+      if let term = self.replica.readyLeadingTerm {
+        try self.translating(self.loadStateForTerm(term))
+        return term
+      }
+      await self.replica.waitForLeader(Self.leaderWaitTimeout)
+      guard self.replica.leader == self.replica.member else { throw .notLeader(self.members.leader) }
+      // This member was elected, and is still applying earlier entries. Wait until it has applied them.
+      do { try await self.replica.catchUpForRead() } catch { throw self.error(error) }
+    }
+  }
+
+  /// Prepares this member to lead in a new term: loads the state that leaders need from the store. Does nothing if this
+  /// was done before in the same term.
+  private func loadStateForTerm(_ term: UInt64) throws(StoreError) {
+    if self.state.withLock({ $0.term == term }) { return }
+    let counts = try Self.inodeCounts(self.store)
+    let nextGeneration = try GenerationRegistry.nextGeneration(self.store)
+    let freeze = try Freeze(of: self.store)
+    let storedLocks = try ClusterLocks.locks(in: self.store)
+    let locks = LeaderLockTable(
+      storedLocks, term: term, lastToken: try self.store.storedNumber(FencingTokens.factKey),
+      at: self.monotonicNow())
+    let openInodes = OpenInodes(
+      isMarked: try OpenFileRegistry.hasOpenInodesMark(in: self.store), at: self.monotonicNow())
+    let leaseSummaries = try LeaseSummary.all(in: self.store)
+    self.state.withLock { state in
+      guard state.term < term else { return }
+      state.term = term
+      state.inFlight = InFlightInodes()
+      state.operations = [:]
+      state.credentialPaths = [:]
+      state.nextInode = max(counts.nextInode, InodeNumber.domainRoot.rawValue + 1)
+      state.generations = GenerationAllocator(next: nextGeneration)
+      state.inodeCount = counts.inodes
+      state.freeze = freeze
+      state.retired = []
+      state.files = LocksAndOpenInodes(locks: locks, openInodes: openInodes)
+      self.leases.begin(term: term, inheriting: leaseSummaries)
+    }
+  }
+
+  /// Translates an error of the store or the replica. Damage of the index is `notServing` if another member votes: that
+  /// member has its own index, so the caller must try there.
+  func error(_ error: StoreError) -> SectorError {
+    switch error {
+    case .damaged(.index), .damaged(.session), .damaged(.certificate), .damaged(.record), .damaged(.blockMap):
+      if self.members.hasOtherVoters { return .notServing }
+    default: break
+    }
+    return self.errorNamingDamage(error)
+  }
+
+  /// Like ``error(_:)``, but all damage is `dataLoss`. Adds the present leader if known.
+  func errorNamingDamage(_ error: StoreError) -> SectorError {
+    if case .notLeader = error { return .notLeader(self.members.leader) }
+    if case .noSpace = error { return .diskFull(freeBytes: self.store.diskSpaceStatus.freeBytes) }
+    return SectorError(error, generation: self.generation)
+  }
+
+  /// The format level of the cluster, as far as this member has applied the log. Needs no I/O.
+  ///
+  /// The level never falls. So after checking it once, the caller can write the formats that it allows at any later
+  /// time.
+  var formatLevel: FormatLevel {
+    // If the fact cannot be read, the store accepts no changes either.
+    (try? self.store.formatLevel()) ?? .first
+  }
+
+  /// Whether the cluster's data may be changed, by what this member has applied. Needs no I/O. Right after
+  /// `waitUntilCurrent`, this includes every change that was answered before.
+  var freeze: FreezeState {
+    // The root directory's cluster has no parent cluster.
+    if self.generation == .root { return .open }
+    // If this fact cannot be read, the store cannot read its other data either. So `open` does no harm.
+    return (try? Freeze(of: self.store))?.state ?? .open
+  }
+
+  /// Throws if no commits are allowed now.
+  func requireNotFrozen() throws(SectorError) {
+    guard self.state.withLock({ $0.freeze.state == .open }) else { throw .frozen(self.generation) }
+  }
+
+  /// Whether this member leads, as far as it knows.
+  var isLeading: Bool { self.replica.leader == self.replica.member }
+}
+
+extension Change {
+  init(facts: [Fact]) {
+    self.init()
+    self.facts = facts
+  }
+}
+
+extension Change.Fact {
+  init(_ key: String, number: UInt64) { self.init(key: key, value: withUnsafeBytes(of: number.bigEndian, Array.init)) }
+}
+
+extension SectorStore {
+  /// A number stored as a fact.
+  func storedNumber(_ key: String) throws(StoreError) -> UInt64? {
+    guard let bytes = try self.fact(key) else { return nil }
+    guard bytes.count == 8 else { throw .damaged(.fact(key)) }
+    return bytes.reduce(0) { $0 << 8 | UInt64($1) }
+  }
+}

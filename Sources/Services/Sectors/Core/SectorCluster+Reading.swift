@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+package import Replication
+package import SectorStore
+internal import Support
+
+extension SectorCluster {
+  /// Returns when this member has applied every commit that was answered before the call.
+  package func waitUntilCurrent() async throws(SectorError) { try await self.log.waitUntilCurrent() }
+
+  /// The newest durable record; nil if the inode does not exist.
+  package func record(_ file: FileID) async throws(SectorError) -> InodeRecord? { try await self.log.record(file) }
+
+  /// The newest record that this member has applied. Other members may have a newer one.
+  package func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
+    try await self.log.possiblyStaleRecord(file)
+  }
+
+  @discardableResult
+  package func requireLeadingTerm() async throws(SectorError) -> UInt64 { try await self.log.requireLeadingTerm() }
+
+  package var isLeading: Bool { self.log.isLeading }
+  package var formatLevel: FormatLevel { self.log.formatLevel }
+  package var freeze: FreezeState { self.log.freeze }
+
+  /// Runs one operation, which reads and may commit something based on these reads.
+  ///
+  /// A leader reads without asking the other members first. It confirms its leadership after all reads, unless
+  /// something was committed: a commit needs a majority in the same term, so it proves that no other member has led
+  /// meanwhile. If another member has led, nothing was committed, and `body` runs once more with each read confirmed in
+  /// advance.
+  package func confirmingReads<Value, Failure: Error>(
+    _ body: () async throws(Failure) -> Value
+  ) async throws(Failure) -> Value {
+    let (result, state) = await ReadConfirmation.deferringConfirmation(self.log, owing: nil, body)
+    switch state {
+    case .unread, .confirmed, .over: return try result.get()
+    case .unconfirmed(_, let term): if await self.log.hasLed(since: term) { return try result.get() }
+    case .stale: break
+    }
+    // Ignore any surrounding group of reads, too: it would let the leader read without confirmation again.
+    return try await ReadConfirmation.confirmingEachRead(body)
+  }
+
+  /// Runs a batch for several operations. If they have read without confirmation, all must have done so in the same
+  /// term: see ``ReadConfirmation/unconfirmedTerm``. If nothing is committed, each operation confirms its own reads and
+  /// those made here. None of the operations may have stale reads: see ``ReadConfirmation/hasPossiblyStaleReads``.
+  package func confirmingReads<Value>(for confirmations: [ReadConfirmation], _ body: () async -> Value) async -> Value {
+    guard let unconfirmedTerm = confirmations.first?.unconfirmedTerm else {
+      // These operations do not learn whether something is committed, so their later reads must be confirmed in
+      // advance.
+      for confirmation in confirmations { confirmation.requireAdvanceConfirmation() }
+      return await self.confirmingReads { () async throws(Never) in await body() }
+    }
+    let (result, state) = await ReadConfirmation.deferringConfirmation(self.log, owing: unconfirmedTerm) {
+      () async throws(Never) in
+      await body()
+    }
+    for confirmation in confirmations { confirmation.adoptReadState(state) }
+    return result.get()
+  }
+
+  private static let catchUpRetryInterval = Duration.milliseconds(50)
+
+  /// Retries ``waitUntilCurrent()`` until it succeeds or the time is over.
+  ///
+  /// A timeout or a cancellation can take up to two more seconds to end the attempt that is running.
+  ///
+  /// - Returns: whether this member has applied every commit that was answered before the call.
+  /// - Throws: `CancellationError`.
+  func catchUp(within timeout: Duration) async throws -> Bool {
+    let isCurrent = try? await withTimeout(timeout) { await self.catchUpUntilCancelled() }
+    try Task.checkCancellation()
+    return isCurrent ?? false
+  }
+
+  private func catchUpUntilCancelled() async -> Bool {
+    while !Task.isCancelled {
+      do {
+        // A surrounding group of reads could defer the confirmation, or rely on an earlier one.
+        try await ReadConfirmation.confirmingEachRead { try await self.waitUntilCurrent() }
+        return true
+      } catch {
+        try? await Task.sleep(for: Self.catchUpRetryInterval)
+      }
+    }
+    return false
+  }
+
+  /// Registers a reader of ``changeFeed``. While a follower has one, its feed gets changes within a few milliseconds
+  /// instead of at the next heartbeat. Balance each call with ``removeWatcher()``.
+  package func addWatcher() { self.replica.addWatcher() }
+
+  package func removeWatcher() { self.replica.removeWatcher() }
+
+  /// Checks that this member leads.
+  ///
+  /// - Throws: `notLeader`.
+  package func requireLeadership() async throws(SectorError) { try await self.requireLeadingTerm() }
+
+  /// While this value stays the same, so does everything derived from the stored state and from who leads.
+  package typealias StateRevision = ReplicaDriver.StateRevision
+
+  package var stateRevision: StateRevision { self.replica.stateRevision }
+}

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+package import GRPCCore
+internal import Inodes
+internal import SectorStore
+internal import SwiftProtobuf
+internal import Transport
+package import Trust
+
+/// The gRPC cluster service: reports a cluster's state and leader, and operates the cluster.
+///
+/// Callers must be principals of the domain with a credential file in the tree. Anonymous callers are refused.
+package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceProtocol {
+  private let cluster: SectorCluster
+  private let performRecovery: @Sendable (RecoveryWarrant) async throws -> Void
+  /// Scrubs the store; nil if scrubbing is not available.
+  private let maintenance: (any StoreMaintenance)?
+  private let askFormatLevel: FormatLevels.Query
+  private let releaseVersion: String
+  private let nowMilliseconds: @Sendable () -> UInt64
+
+  /// The most set-aside stores that an answer lists.
+  private static let listedStoresSetAsideMax = 16
+  /// The highest rate that a caller may request for a scrub, in bytes per second.
+  private static let scrubRateMax: UInt64 = 1 << 40
+
+  /// - Parameters:
+  ///   - release: the release of this process.
+  ///   - clock: milliseconds since 1970 by this machine's clock.
+  ///   - askFormatLevel: asks another member which format level it supports.
+  ///   - recovered: begins a new incarnation with a warrant that is valid for this member now. The new incarnation is
+  ///     durable when the function returns.
+  package init(
+    _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, release: String,
+    clock: @escaping @Sendable () -> UInt64, askFormatLevel: @escaping FormatLevels.Query,
+    recovered: @escaping @Sendable (RecoveryWarrant) async throws -> Void
+  ) {
+    self.cluster = cluster
+    self.maintenance = upkeep
+    self.releaseVersion = release
+    self.askFormatLevel = askFormatLevel
+    self.nowMilliseconds = clock
+    self.performRecovery = recovered
+  }
+
+  package func getStatus(
+    request: Blocktree_V1_ClusterServiceGetStatusRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
+    _ = try self.caller(context)
+    var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
+    response.release = self.releaseVersion
+    response.capabilities = Capabilities.current.rawValue
+    response.clockMs = Int64(clamping: self.nowMilliseconds())
+    if let maintenance {
+      response.scrub = .init(maintenance.scrubStatus, generation: self.cluster.generation)
+      response.storesSetAside = Array(maintenance.storesSetAside.prefix(Self.listedStoresSetAsideMax))
+    }
+    return response
+  }
+
+  package func transferLeadership(
+    request: Blocktree_V1_TransferLeadershipRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_TransferLeadershipResponse {
+    let caller = try self.caller(context)
+    // Confirm leadership before checking the permission: only the leader is sure to know the present owners.
+    try await self.cluster.requireLeadingTerm()
+    guard try await self.cluster.roles.mayOperate(caller) else { throw SectorError.permissionDenied }
+    var target: TreePath?
+    if !request.to.isEmpty {
+      do { target = try TreePath(parsing: request.to) } catch { throw SectorError.invalid(field: "to") }
+    }
+    let (leader, term) = try await LeadershipTransfer(self.cluster).transferLeadership(to: target)
+    return .with {
+      $0.leader = .init(leader)
+      $0.term = term
+    }
+  }
+
+  package func raiseFormatLevel(
+    request: Blocktree_V1_RaiseFormatLevelRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RaiseFormatLevelResponse {
+    let caller = try self.caller(context)
+    // Only the leader is sure to know the present owners.
+    try await self.cluster.requireLeadingTerm()
+    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
+    let wanted = request.level == 0 ? .newest : FormatLevel(rawValue: request.level)
+    // This release does not know the level.
+    guard let wanted else { throw FormatLevelError.tooOld([self.cluster.memberPath]) }
+    let level = try await self.cluster.formatLevels.raiseFormatLevel(to: wanted, ask: self.askFormatLevel)
+    return .with { $0.level = level.rawValue }
+  }
+
+  package func setQuota(
+    request: Blocktree_V1_SetQuotaRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_SetQuotaResponse {
+    let caller = try self.caller(context)
+    // Only the leader is sure to know the present owners.
+    try await self.cluster.requireLeadingTerm()
+    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
+    func path(_ text: String, field: String) throws(SectorError) -> TreePath {
+      do { return try TreePath(parsing: text) } catch { throw .invalid(field: field) }
+    }
+    let limit = request.hasLimitBytes ? request.limitBytes : nil
+    switch request.scope {
+    case .directory(let file)?:
+      let directory = try path(request.directoryPath, field: "directory_path")
+      if limit == nil { try await self.cluster.quotas.removeDirectoryQuotas(listedAs: directory) }
+      try await self.cluster.quotas.setQuota(
+        below: try FileID(schema: file, field: "directory"), path: directory, limit: limit)
+    case .owner(let owner)?: try await self.cluster.quotas.setQuota(ofOwner: path(owner, field: "owner"), limit: limit)
+    case nil:
+      guard limit == nil, !request.directoryPath.isEmpty else { throw SectorError.invalid(field: "scope") }
+      try await self.cluster.quotas.removeDirectoryQuotas(
+        listedAs: path(request.directoryPath, field: "directory_path"))
+    }
+    return Blocktree_V1_SetQuotaResponse()
+  }
+
+  package func listQuotas(
+    request: Blocktree_V1_ListQuotasRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListQuotasResponse {
+    let caller = try self.caller(context)
+    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
+    let quotas = try await self.cluster.quotas.all()
+    return .with { $0.limits = quotas.map(Blocktree_V1_SpaceLimit.init) }
+  }
+
+  package func recover(
+    request: Blocktree_V1_RecoverRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RecoverResponse {
+    _ = try self.caller(context)
+    // The warrant grants the permission, so any principal may bring it. Anonymous callers were refused above.
+    if let warrant = try ClusterRecovery(self.cluster).verifyRecoveryWarrant(Array(request.warrant)) {
+      try await self.performRecovery(warrant)
+    }
+    return Blocktree_V1_RecoverResponse()
+  }
+
+  package func scrub(
+    request: Blocktree_V1_ScrubRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ScrubResponse {
+    let caller = try self.caller(context)
+    // Decide by this member's own data, because it may have lost contact with the other members.
+    guard try await self.cluster.roles.mayMaintain(caller) else { throw SectorError.permissionDenied }
+    guard request.rate <= Self.scrubRateMax else { throw SectorError.invalid(field: "rate") }
+    guard let maintenance else { throw SectorError.notServing }
+    return .with { $0.pass = maintenance.beginScrub(rate: request.rate == 0 ? nil : request.rate) }
+  }
+
+  /// Returns the caller's credential if its credential file is in the tree with the same key.
+  private func caller(_ context: ServerContext) throws(SectorError) -> VerifiedCredential {
+    guard case .credential(let credential) = context.caller, self.cluster.roles.confirms(credential) else {
+      throw .permissionDenied
+    }
+    return credential
+  }
+}

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import SectorStore
+internal import Trust
+
+/// Grants, renews and stores the locks of files. Locks are advisory: they bind only holders of locks, and commits that
+/// name a lock. The cluster stores them, so two filesystem services never get conflicting locks. Commits and changes of
+/// locks are ordered by the log, so a commit cannot take effect after its lock was lost.
+package struct ClusterLocks: Sendable {
+  private let log: ClusterLog
+  private let roles: CallerRoles
+  private let state: LeaderState.Part<LocksAndOpenInodes>
+
+  init(log: ClusterLog, roles: CallerRoles, state: LeaderState.Part<LocksAndOpenInodes>) {
+    self.log = log
+    self.roles = roles
+    self.state = state
+  }
+
+  /// Grants or releases a lock on a range of a file. The change is durable on return. Retries are safe.
+  ///
+  /// The caller must be a filesystem service for which ``SectorCluster/mayLock(_:for:)`` is true.
+  ///
+  /// - Throws: `locked` if another holder has a conflicting lock; nothing was changed then. `fenced` if the lease of
+  ///   this holder, or of the former one, has expired. `notFound`; `limitReached`.
+  package func changeLock(_ request: LockRequest, on file: FileID) async throws(SectorError) -> SuccessfulLockChange {
+    guard !request.range.isEmpty else { throw .invalid(field: "length") }
+    let term = try await self.log.requireLeadingTerm()
+    // Locks on a removed file can still be released.
+    if request.kind != nil, try await self.log.possiblyStaleRecord(file) == nil {
+      try await self.log.waitUntilCurrent()
+      throw .notFound(file)
+    }
+    let mayUseReserve = await self.roles.ownersWithReserve().contains(request.owner)
+    let (token, pending): (UInt64, PendingChange?)
+    do throws(SectorError) {
+      // All lock changes, and all commits that depend on locks, enter the log under this mutex. So they are decided in
+      // the order of the log.
+      (token, pending) = try self.state.withLock(in: term) {
+        state, leader throws(SectorError) -> (UInt64, PendingChange?) in
+        if request.kind != nil, leader.isFrozen { throw .frozen(self.log.generation) }
+        let now = self.log.monotonicNow()
+        switch state.locks.decideRequest(request, file, mayUseReserve: mayUseReserve, at: now) {
+        case .refused(let error): throw error
+        case .unchanged(let token): return (token, nil)
+        case .change(let decided):
+          var change = Change(facts: [Self.fact(decided.locks, of: decided.inode)])
+          if decided.token > 0, FencingTokens.areStored(in: term) {
+            change.facts.append(Change.Fact(FencingTokens.factKey, number: decided.token))
+          }
+          let pending = try self.log.propose(change, in: term)
+          state.locks.applyProposed(decided, at: now)
+          return (decided.token, pending)
+        }
+      }
+    } catch {
+      // A refusal reveals the present state, so it must be confirmed like a read. After a false `fenced`, a program
+      // would give up its lock.
+      switch error {
+      case .locked, .fenced, .limitReached, .frozen: try await self.log.waitUntilCurrent()
+      default: break
+      }
+      throw error
+    }
+    if let pending {
+      try await self.finishOrRevertLockChange(pending, in: term, file.inode)
+    } else {
+      try await self.log.waitUntilCurrent()
+    }
+    return SuccessfulLockChange(token: token, lease: LockLimits.lease, tookOver: request.formerHolder != nil)
+  }
+
+  /// The lock that excludes a request, or nil. Queued holders do not count.
+  package func conflictingLock(against request: LockRequest, on file: FileID) async throws(SectorError)
+    -> ConflictingLock?
+  {
+    try self.log.requireOwnGeneration(file)
+    let term = try await self.log.requireLeadingTerm()
+    let found = self.state.withLock { state, leader -> Result<ConflictingLock?, SectorError> in
+      guard leader.term == term else { return .failure(.leadershipLost) }
+      return .success(state.locks.conflictingLock(against: request, on: file.inode, at: self.log.monotonicNow()))
+    }
+    try await self.log.waitUntilCurrent()
+    return try found.get()
+  }
+
+  /// Renews the leases of holders.
+  ///
+  /// - Returns: the holders that lost their locks because their leases had expired.
+  package func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder] {
+    let term = try await self.log.requireLeadingTerm()
+    let lost = try self.state.withLock(in: term) { state, _ in
+      state.locks.renewLeasesReturningLost(holders, at: self.log.monotonicNow())
+    }
+    // Confirms that this member still led when it renewed the leases. The next leader starts all leases again, so none
+    // ends early.
+    try await self.log.waitUntilCurrent()
+    return lost
+  }
+
+  /// Removes locks with expired leases from a few files, and forgets inodes that are no longer open. Call this on the
+  /// leader at regular intervals.
+  ///
+  /// - Returns: whether anything was removed, so that there may be more.
+  @discardableResult
+  package func removeExpiredLocks() async throws(SectorError) -> Bool {
+    // This also makes a new leader start its leases, even if no client asks for a lock.
+    let term = try await self.log.requireLeadingTerm()
+    let result = try self.state.withLock { state, leader throws(SectorError) -> PendingChange? in
+      let now = self.log.monotonicNow()
+      state.locks.removeExpiredWaiters(at: now)
+      state.openInodes.removeExpired(at: now)
+      let ended = state.locks.filesWithExpiredLeases(at: now)
+      let isUnmarked = state.openInodes.isAnyOpenMarkObsolete(at: now)
+      guard leader.term == term, !ended.isEmpty || isUnmarked else { return nil }
+      var change = Change(facts: ended.map { Self.fact($0.locks, of: $0.inode) })
+      if isUnmarked { change.facts.append(OpenFileRegistry.openInodesFact(false)) }
+      let pending = try self.log.propose(change, in: term)
+      state.locks.removeExpired(ended)
+      if isUnmarked { state.openInodes.anyOpenMark = nil }
+      return pending
+    }
+    if let result { try await self.log.waitUntilDurable(result) }
+    return result != nil
+  }
+
+  private func finishOrRevertLockChange(
+    _ pending: PendingChange, in term: UInt64, _ inode: InodeNumber
+  ) async throws(SectorError) {
+    do throws(SectorError) { try await self.log.waitUntilDurable(pending) } catch {
+      // The change has failed, so return to the stored locks. A later term has already read them from the store.
+      self.state.withLock { state, leader in
+        guard leader.term == term, let locks = try? Self.locks(of: inode, in: self.log.store) else { return }
+        state.locks.revert(locks, of: inode, at: self.log.monotonicNow())
+      }
+      throw error
+    }
+  }
+
+  // MARK: Stored locks
+
+  private static let lockFactPrefix = "lock."
+
+  private static func fact(_ locks: FileLocks, of inode: InodeNumber) -> Change.Fact {
+    .init(key: self.lockFactPrefix + "\(inode.rawValue)", value: locks.bytes)
+  }
+
+  private static func locks(of inode: InodeNumber, in store: SectorStore) throws(StoreError) -> FileLocks {
+    let key = self.lockFactPrefix + "\(inode.rawValue)"
+    guard let locks = FileLocks(bytes: try store.fact(key) ?? []) else { throw .damaged(.fact(key)) }
+    return locks
+  }
+
+  /// All locks in a store.
+  static func locks(in store: SectorStore) throws(StoreError) -> [InodeNumber: FileLocks] {
+    var files: [InodeNumber: FileLocks] = [:]
+    for (key, value) in try store.facts(prefix: self.lockFactPrefix) where !value.isEmpty {
+      guard let inode = UInt64(key.dropFirst(self.lockFactPrefix.count)), let locks = FileLocks(bytes: value) else {
+        throw .damaged(.fact(key))
+      }
+      files[InodeNumber(inode)] = locks
+    }
+    return files
+  }
+}
+
+/// The result of a successful request to take or release a lock.
+package struct SuccessfulLockChange: Hashable, Sendable {
+  /// Larger than the tokens of all earlier locks; 0 if the holder has no lock left on the file.
+  package let token: UInt64
+  /// How long the locks last, counted from sending the request.
+  package let lease: Duration
+  /// Whether the holder took over the locks of a former one, if requested.
+  package let tookOver: Bool
+
+  package init(token: UInt64, lease: Duration, tookOver: Bool) {
+    self.token = token
+    self.lease = lease
+    self.tookOver = tookOver
+  }
+}
+
+/// The locks and open inodes of a term, including changes in flight. They expire together.
+struct LocksAndOpenInodes: Sendable {
+  var locks: LeaderLockTable
+  var openInodes: OpenInodes
+}

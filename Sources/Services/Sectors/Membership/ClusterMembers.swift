@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+package import Raft
+internal import Replication
+internal import SectorStore
+internal import Synchronization
+package import Trust
+
+/// The paths and addresses of the members, and their departures. Once a member's credential is removed, the member
+/// cannot be reached: its connections are refused, and its addresses are unknown. But its vote may be needed to remove
+/// it, for example in a cluster of two. So it leaves the cluster first. The same applies if the credential gets other
+/// keys, or loses the service `sector`.
+package final class ClusterMembers: Sendable {
+  private let store: SectorStore
+  private let replica: ReplicaDriver
+  private let home: ClusterHome
+  private let credentials: CredentialIndex
+  private let departures: Mutex<DepartingMembers> = Mutex(DepartingMembers())
+  /// The paths of members, with the bytes that they were parsed from.
+  private let memberPaths: Mutex<[MemberID: CachedMemberPath]> = Mutex([:])
+
+  init(store: SectorStore, replica: ReplicaDriver, home: ClusterHome, credentials: CredentialIndex) {
+    self.store = store
+    self.replica = replica
+    self.home = home
+    self.credentials = credentials
+  }
+
+  /// The leading process, if known. A member that was removed from the cluster names any other member instead: it no
+  /// longer learns who leads, and its callers may know no other member.
+  package var leader: KnownProcess? {
+    let id: MemberID?
+    if let leader = self.replica.leader {
+      id = leader
+    } else {
+      let membership = self.replica.status.membership
+      id = membership.contains(self.replica.member) ? nil : membership.voters.first
+    }
+    guard let id, let path = self.path(of: id) else { return nil }
+    return KnownProcess(path: path, addresses: self.addresses(of: path))
+  }
+
+  /// The path of a member's process, or nil if unknown.
+  package func path(of member: MemberID) -> TreePath? {
+    // Cache the paths, because each receipt names members.
+    let known = self.memberPaths.withLock { $0[member] }
+    let key = known?.key ?? Self.memberFactKey(member)
+    guard let bytes = try? self.store.fact(key) else { return nil }
+    if let known, known.bytes == bytes { return known.path }
+    guard let path = try? TreePath(parsing: String(decoding: bytes, as: UTF8.self)) else { return nil }
+    self.memberPaths.withLock { paths in
+      // Empty the cache when it is full, because it also contains former members.
+      if paths.count >= Membership.countMax { paths = [:] }
+      paths[member] = CachedMemberPath(key: key, bytes: bytes, path: path)
+    }
+    return path
+  }
+
+  private struct CachedMemberPath {
+    /// The key of the fact that stores the path.
+    let key: String
+    let bytes: [UInt8]
+    let path: TreePath
+  }
+
+  /// The present member at a path, or nil.
+  package func member(at path: TreePath) -> MemberID? {
+    self.replica.status.membership.members.first { self.path(of: $0) == path }
+  }
+
+  /// The processes that should be members according to their credentials, without those whose credentials are about to
+  /// be removed; nil if some credentials cannot be read.
+  package var wantedMembers: Set<TreePath>? {
+    guard self.credentials.damaged.isEmpty else { return nil }
+    let entries = self.credentials.all.filter { entry in
+      entry.directory == self.home.directory && entry.credential.claims.services.contains(.sector)
+    }
+    let leaving = self.departures.withLock { Set($0.paths) }
+    return Set(entries.map(\.credential.claims.domainPath.path)).subtracting(leaving)
+  }
+
+  /// The addresses that a process has published.
+  package func addresses(of path: TreePath) -> [NetworkAddress] {
+    self.credentials.entry(path)?.credential.addresses?.addresses.addresses ?? []
+  }
+
+  private static func memberFactKey(_ member: MemberID) -> String {
+    SectorStore.clusterMemberFactPrefix + String(member.rawValue, radix: 16)
+  }
+
+  /// The fact that stores the path of a member's process.
+  static func memberFact(_ member: MemberID, path: TreePath) -> Change.Fact {
+    .init(key: self.memberFactKey(member), value: path.bytes)
+  }
+
+  var hasOtherVoters: Bool { self.replica.status.membership.voters.contains { $0 != self.replica.member } }
+
+  /// Makes processes leave the cluster before a commit ends their membership. Returns when they have left.
+  ///
+  /// - Parameters:
+  ///   - lost: credential files that the commit removes, or replaces as ``endsMembership(_:)`` describes.
+  ///   - departed: receives the processes, for ``endDeparture(of:)``.
+  /// - Throws: the errors of ``removeMember(_:)``.
+  func removeMembers(losing lost: Set<FileID>, _ departed: inout [TreePath]) async throws(SectorError) {
+    guard !lost.isEmpty, self.credentials.damaged.isEmpty else { return }
+    for entry in self.credentials.all where lost.contains(entry.fileID) {
+      let path = entry.credential.claims.domainPath.path
+      // A commit never removes copies: `setMemberCredentials` makes processes leave before it changes the copies.
+      guard entry.directory == self.home.directory, self.isInCluster(path) else { continue }
+      departed.append(path)
+      try await self.removeMember(path)
+    }
+  }
+
+  /// Whether the members refuse a process, as it runs now, once this record replaces its credential file.
+  func endsMembership(_ record: InodeRecord) -> Bool {
+    guard record.attributes.part.type == .credential,
+      let present = self.credentials.credential(in: record.fileID)
+    else { return false }
+    let new = record.links.part.count == 0 ? nil : try? CredentialFile(bytes: record.credential)
+    return self.endsMembership(present, replacedBy: new)
+  }
+
+  /// Whether the members refuse a process, as it runs now, once its credential is replaced. False for the only voter,
+  /// which cannot leave, and whose vote no other member needs.
+  func endsMembership(_ present: CredentialFile, replacedBy new: CredentialFile?) -> Bool {
+    guard present.claims.services.contains(.sector), self.replica.status.membership.voters.count > 1 else {
+      return false
+    }
+    guard let new else { return true }
+    return new.claims.keyID != present.claims.keyID || !new.claims.services.contains(.sector)
+  }
+
+  /// Whether a process is a member, or was one until a change that is not committed yet.
+  func isInCluster(_ path: TreePath) -> Bool {
+    let status = self.replica.status
+    if status.membership.members.contains(where: { self.path(of: $0) == path }) { return true }
+    return status.membershipIsPending && self.departures.withLock { $0.paths.contains(path) }
+  }
+
+  /// Removes a process from the membership, and waits until the change is complete. This member must lead. Call
+  /// ``endDeparture(of:)`` once the credential is removed or stays for good.
+  ///
+  /// - Throws: `processNeeded` if the process cannot leave now; `notLeader`, also if this member itself has left.
+  func removeMember(_ path: TreePath) async throws(SectorError) {
+    self.departures.withLock { $0.beginDeparture(path) }
+    let end = ContinuousClock.now + Self.departureTimeout
+    while self.isInCluster(path) {
+      guard self.replica.leader == self.replica.member else { throw .notLeader(self.leader) }
+      guard ContinuousClock.now < end, !Task.isCancelled else { throw .processNeeded(path) }
+      try? await Task.sleep(for: .milliseconds(10))
+    }
+  }
+
+  /// Whether any process is leaving, or has left, before its credential is removed.
+  package var hasDepartures: Bool { self.departures.withLock { !$0.paths.isEmpty } }
+
+  func endDeparture(of paths: [TreePath]) {
+    guard !paths.isEmpty else { return }
+    self.departures.withLock { departures in
+      for path in paths { departures.end(path) }
+    }
+  }
+
+  /// How long to wait until a process has left the cluster. Shorter than the time that callers wait for an answer.
+  private static let departureTimeout = Duration.seconds(10)
+}
+
+/// Processes whose credentials are about to be removed, with the number of commits that wait for each to leave the
+/// cluster.
+private struct DepartingMembers: Sendable {
+  private var waitingCommitCounts: [TreePath: Int] = [:]
+
+  var paths: some Collection<TreePath> { self.waitingCommitCounts.keys }
+
+  mutating func beginDeparture(_ path: TreePath) { self.waitingCommitCounts[path, default: 0] += 1 }
+
+  mutating func end(_ path: TreePath) {
+    let count = self.waitingCommitCounts[path, default: 0] - 1
+    self.waitingCommitCounts[path] = count > 0 ? count : nil
+  }
+}

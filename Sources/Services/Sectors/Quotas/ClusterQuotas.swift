@@ -1,0 +1,300 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import GRPCCore
+package import GRPCProtobuf
+package import Inodes
+package import SectorStore
+internal import Transport
+package import Trust
+
+/// Sets, counts and checks the limits on space. Every member counts the space in use while it applies the log. The
+/// leader adds entries to the log that set limits, and others that make all members count the existing inodes in steps.
+package struct ClusterQuotas: Sendable {
+  let log: ClusterLog
+  let roles: CallerRoles
+  let formatLevels: FormatLevels
+
+  /// The limits on space: first those of directories, then those of owners, each sorted by path. Includes all changes
+  /// that were acknowledged before the call.
+  package func all() async throws(SectorError) -> [Quota] {
+    try await self.log.waitUntilCurrent()
+    return try self.log.translating(self.log.store.quotas()).sorted {
+      ($0.isForOwner ? 1 : 0, String(decoding: $0.path, as: UTF8.self))
+        < ($1.isForOwner ? 1 : 0, String(decoding: $1.path, as: UTF8.self))
+    }
+  }
+
+  /// The limits that cover a file and an owner, innermost directory first, as far as this member has applied the log.
+  package func possiblyStaleQuotas(covering file: FileID, owner: TreePath?) async throws(SectorError) -> [Quota] {
+    guard self.log.store.hasQuotas else { return [] }
+    let inode = file.generation == self.log.generation ? file.inode.rawValue : nil
+    return try await self.log.readFromDisk { store throws(StoreError) in
+      try store.quotas(covering: inode, owner: owner?.bytes)
+    }
+  }
+
+  /// The bytes that a commit would add to each limit; negative where it frees space.
+  package func quotaGrowth(
+    storing records: [InodeRecord], removing removals: Set<FileID>
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    var changes: [(inode: UInt64, new: CountedInode?)] = records.map { ($0.fileID.inode.rawValue, CountedInode($0)) }
+    for file in removals { changes.append((file.inode.rawValue, nil)) }
+    try await self.log.waitUntilCurrent()
+    return try await self.quotaGrowth(changes)
+  }
+
+  /// The change for each limit if an inode keeps only the names in these directories. Without any, it is deleted.
+  package func quotaGrowth(
+    of inode: DeletableInode, keepingNamesIn directories: [FileID]
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    let parents: [UInt64] = directories.filter { $0.generation == self.log.generation }.map(\.inode.rawValue)
+    let kept = CountedInode(inode: inode.counted.inode, parents: parents, usage: inode.counted.usage)
+    return try await self.quotaGrowth([(kept.inode, directories.isEmpty ? nil : kept)])
+  }
+
+  private func quotaGrowth(
+    _ changes: [(inode: UInt64, new: CountedInode?)]
+  ) async throws(SectorError) -> [QuotaScope: Int64] {
+    let store = self.log.store
+    guard store.hasQuotas else { return [:] }
+    if store.canCheckQuotasWithoutDisk(changes) { return try self.log.translating(store.quotaGrowth(changes)) }
+    return try await self.log.readFromDisk { store throws(StoreError) in try store.quotaGrowth(changes) }
+  }
+
+  /// Limits the space for everything below a directory, or removes that limit. Durable on return.
+  ///
+  /// - Parameters:
+  ///   - directory: stored by this cluster, or its home. For the home, the limit covers everything in this cluster.
+  ///   - path: the path of the directory, for messages.
+  ///   - limit: in bytes; nil to remove the limit.
+  /// - Throws: `QuotaError`; `SectorError`, usually `notLeader`.
+  package func setQuota(below directory: FileID, path: TreePath, limit: UInt64?) async throws {
+    let term = try await self.log.requireLeadingTerm()
+    if directory == self.log.home.directory {
+      return try await self.setQuota(.store, path: path, limit: limit, in: term)
+    }
+    let scope = QuotaScope.directory(directory.inode.rawValue)
+    if limit != nil {
+      guard let record = try await self.log.record(directory) else { throw SectorError.notFound(directory) }
+      guard record.attributes.part.type == .directory else { throw SectorError.invalid(field: "directory") }
+    } else {
+      try self.log.requireOwnGeneration(directory)
+    }
+    try await self.setQuota(scope, path: path, limit: limit, in: term)
+  }
+
+  /// Removes all limits of directories that were set with this path. The path may not lead to the directories any more,
+  /// because they were renamed or are in the trash. Durable on return.
+  ///
+  /// - Throws: `SectorError`, usually `notLeader`.
+  package func removeDirectoryQuotas(listedAs path: TreePath) async throws {
+    let term = try await self.log.requireLeadingTerm()
+    for quota in try await self.all() where quota.path == path.bytes {
+      guard case .directory = quota.scope else { continue }
+      try await self.setQuota(quota.scope, path: path, limit: nil, in: term)
+    }
+  }
+
+  /// Limits the space for all files of an owner in this cluster, or removes that limit. Durable on return.
+  ///
+  /// - Parameter limit: in bytes; nil to remove the limit.
+  /// - Throws: `QuotaError`; `SectorError`, usually `notLeader`.
+  package func setQuota(ofOwner owner: TreePath, limit: UInt64?) async throws {
+    let term = try await self.log.requireLeadingTerm()
+    try await self.setQuota(.owner(owner.bytes), path: owner, limit: limit, in: term)
+  }
+
+  private func setQuota(_ scope: QuotaScope, path: TreePath, limit: UInt64?, in term: UInt64) async throws {
+    let present = try await self.all()
+    let isPresent = present.contains { $0.scope == scope }
+    if limit == nil, !isPresent { return }
+    guard self.log.formatLevel >= .quotas else { throw QuotaError.formatLevelTooLow(needed: .quotas) }
+    try self.log.requireNotFrozen()
+    guard isPresent || present.count < Quota.countMax else { throw QuotaError.tooMany }
+    let command: QuotaCommand = limit.map { .set(Quota(scope, path: path.bytes, limit: $0)) } ?? .remove(scope)
+    try await self.log.write([command.fact], in: term)
+  }
+
+  /// Throws if a commit would exceed a limit on space, so that it need not be written to the log first.
+  ///
+  /// The limits are checked again when the commit is applied. Meanwhile, other commits can use the remaining space.
+  func checkQuotas(for commit: Commit) async throws(SectorError) {
+    guard self.log.store.hasQuotas else { return }
+    var all: [(inode: UInt64, new: CountedInode?)] = []
+    all.reserveCapacity(commit.records.count + commit.removals.count)
+    for record in commit.records { all.append((record.fileID.inode.rawValue, CountedInode(record))) }
+    for file in commit.removals { all.append((file.inode.rawValue, nil)) }
+    let (store, changes) = (self.log.store, all)
+    if store.canCheckQuotasWithoutDisk(changes) { return try self.log.translating(store.checkQuotas(changes)) }
+    try await self.log.readFromDisk { store throws(StoreError) in try store.checkQuotas(changes) }
+  }
+
+  // MARK: Counting
+
+  /// Counts the inodes that existed before a limit was set, while this member leads, until the task is cancelled.
+  package func runQuotaCounting() async {
+    while !Task.isCancelled {
+      do throws(SectorError) {
+        if self.mustCountForQuotas {
+          try await self.countNextInodesForQuotas()
+          // Let other changes pass between two steps.
+          try? await Task.sleep(for: Self.countingPause)
+          continue
+        }
+      } catch {
+        // The next round or the next leader continues.
+      }
+      try? await ProcessWideTimer.next(every: .seconds(8), orWhen: { self.mustCountForQuotas })
+    }
+  }
+
+  private static let countingPause = Duration.milliseconds(2)
+
+  private var mustCountForQuotas: Bool { self.log.isLeading && self.log.store.hasUncountedQuotas }
+
+  /// Counts the next existing inodes for limits that have not counted all of them yet.
+  package func countNextInodesForQuotas() async throws(SectorError) {
+    let term = try await self.log.requireLeadingTerm()
+    let quotas = try self.log.translating(self.log.store.quotas())
+    guard let first = quotas.filter({ !$0.isCounted }).map(\.countedThrough).min() else { return }
+    let last = first + QuotaCommand.inodesPerCountCommandMax
+    // Hold the lock, so that no inode with a higher number can enter the log before this entry.
+    let pending = try self.log.inOrder { leader throws(SectorError) in
+      guard leader.term == term else { throw .leadershipLost }
+      let command = QuotaCommand.count(after: first, through: last, isLast: last >= leader.nextInode)
+      return try self.log.propose(Change(facts: [command.fact]), in: term)
+    }
+    try await self.log.waitUntilDurable(pending)
+  }
+
+  /// The limits that a process of another cluster takes over: all of them in a drain; that of its directory and those
+  /// of owners in a delegation.
+  ///
+  /// - Throws: `permissionDenied` for a process that can do neither.
+  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+    let isAbove: Bool = self.roles.isAncestorFilesystemService(process)
+    let directory: FileID? = self.roles.sectorHostDirectory(of: process)
+    guard isAbove || directory?.generation == self.log.generation else { throw .permissionDenied }
+    let own: QuotaScope? = directory.map { .directory($0.inode.rawValue) }
+    return try await self.all().filter { isAbove || $0.isForOwner || $0.scope == own }.compactMap { quota in
+      (try? TreePath(parsing: quota.path)).map { QuotaSetting(quota.scope, path: $0, limit: quota.limit) }
+    }
+  }
+
+  /// Gives a new cluster the limits of its parent, and the format level for them. They apply on return. This member
+  /// must be the only one.
+  package func inheritQuotas(_ settings: [QuotaSetting]) async throws {
+    if settings.isEmpty { return }
+    _ = try await self.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in throw SectorError.busy }
+    for setting in settings {
+      if case .owner = setting.scope {
+        try await self.setQuota(ofOwner: setting.path, limit: setting.limit)
+      } else {
+        try await self.setQuota(below: self.log.home.directory, path: self.log.home.path, limit: setting.limit)
+      }
+    }
+    while self.log.store.hasUncountedQuotas { try await self.countNextInodesForQuotas() }
+  }
+}
+
+/// Reasons why a limit was not set. Nothing was changed.
+package enum QuotaError: Error, Hashable, Sendable {
+  /// The cluster does not allow the format in which limits are stored.
+  case formatLevelTooLow(needed: FormatLevel)
+  /// The cluster has ``Quota/countMax`` limits already.
+  case tooMany
+}
+
+extension QuotaError: StatusConvertible {
+  package var status: GoogleRPCStatus {
+    switch self {
+    case .formatLevelTooLow(let needed):
+      .init(
+        .failedPrecondition, "Limits on space need format level \(needed.rawValue) of the cluster.",
+        reason: "UNSUPPORTED_VERSION", ["format_level": "\(needed.rawValue)"])
+    case .tooMany: SectorError.limitReached("limits on space", limit: Quota.countMax).status
+    }
+  }
+}
+
+/// The limit on space that a refused change would have exceeded.
+package struct ExceededQuota: Hashable, Sendable {
+  /// The path of the limited owner, or the path that the limited directory had when the limit was set.
+  package let path: String
+  /// The limited directory; nil if the limit is for an owner, or for the whole cluster.
+  package let directory: FileID?
+  /// Whether the limit is for an owner. Otherwise, it is for a directory.
+  package let isForOwner: Bool
+  /// In bytes.
+  package let limit: UInt64
+  /// Bytes that the change would have added.
+  package let growth: UInt64
+
+  package init(path: String, directory: FileID?, isForOwner: Bool, limit: UInt64, growth: UInt64) {
+    self.path = path
+    self.directory = directory
+    self.isForOwner = isForOwner
+    self.limit = limit
+    self.growth = growth
+  }
+
+  init(_ quota: Quota, growth: UInt64, generation: Generation) {
+    var directory: FileID?
+    if case .directory(let inode) = quota.scope {
+      directory = FileID(generation: generation, inode: InodeNumber(inode))
+    }
+    self.init(
+      path: String(decoding: quota.path, as: UTF8.self), directory: directory, isForOwner: quota.isForOwner,
+      limit: quota.limit, growth: growth)
+  }
+
+  /// The scope of the limit, in the cluster that has refused the change.
+  package var scope: QuotaScope {
+    if let directory { return .directory(directory.inode.rawValue) }
+    return self.isForOwner ? .owner(Array(self.path.utf8)) : .store
+  }
+}
+
+extension Quota {
+  /// Whether the limit is for an owner. Otherwise, it is for a directory.
+  package var isForOwner: Bool { if case .owner = self.scope { true } else { false } }
+}
+
+extension InodeRecord {
+  /// The bytes with which the inode counts towards limits on space.
+  package var countedByteCount: UInt64 { CountedInode(self).usage.byteCount }
+}
+
+extension CountedInode {
+  /// The inode of a record that is not stored yet.
+  init(_ record: InodeRecord) {
+    let (content, attributes) = (record.content.part, record.attributes.part)
+    let type: RecordUsage.InodeType =
+      switch attributes.type {
+      case .file: .file
+      case .directory: .directory
+      case .symbolicLink, .credential, .superblock: .other
+      }
+    let parents = CommitPolicy.parentDirectories(of: record).filter { $0.generation == record.fileID.generation }
+    self.init(
+      inode: record.fileID.inode.rawValue, parents: parents.map(\.inode.rawValue),
+      usage: RecordUsage(
+        type: type, storedSectorCount: content.sectorCount - min(content.knownHoleSectorCount, content.sectorCount),
+        sectorSize: UInt64(content.sectorSize), owner: attributes.rules.owner.bytes))
+  }
+}
+
+/// A limit on space without the space in use, as one cluster hands it to another.
+package struct QuotaSetting: Hashable, Sendable {
+  package var scope: QuotaScope
+  /// The path of the owner, or the path that the directory had when the limit was set.
+  package let path: TreePath
+  /// In bytes.
+  package let limit: UInt64
+
+  package init(_ scope: QuotaScope, path: TreePath, limit: UInt64) {
+    self.scope = scope
+    self.path = path
+    self.limit = limit
+  }
+}
