@@ -85,11 +85,11 @@ final class RunningServer: Sendable {
     self.lookup = RemotePrincipalConfirmer(
       source: self.routes, remotePrincipals: side.group.remotePrincipals, verifier: side.group.verifier, limits: limits,
       now: now)
-    self.rule = RevocationCheck(principals: side.group, lookup: self.lookup)
+    self.rule = RevocationCheck(principals: side.group.roles, lookup: self.lookup)
     var logger = Logger(label: "test")
     logger.logLevel = .critical
     var policy = ServerCallHooks()
-    policy.admit = { [remotePrincipals = RemotePrincipalCheck(principals: side.group, lookup: self.lookup)] in
+    policy.admit = { [remotePrincipals = RemotePrincipalCheck(principals: side.group.roles, lookup: self.lookup)] in
       try await remotePrincipals.admit($0)
     }
     self.transport = try NodeServerTransport(
