@@ -216,8 +216,8 @@ package.targets += folder(
     module(
       "Filesystem",
       [
-        "Actors", "BlocktreeSchema", "Inodes", "SectorStore", "Sectors", "Traces", "Transport", "Trust", .crypto,
-        .deque, .grpcCore, .grpcProtobuf, .hashTree, .nioCore, .nioPosix, .protobuf,
+        "Actors", "BlocktreeSchema", "Inodes", "SectorStore", "Sectors", "Support", "Traces", "Transport", "Trust",
+        .crypto, .deque, .grpcCore, .grpcProtobuf, .hashTree, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
     module(
       "Node",

@@ -10,7 +10,7 @@ package import Trust
 package struct DiscoveryResponder: Sendable {
   private let cluster: any AnsweringCluster
   /// Judges who may read a directory; nil in a process that cannot read directories.
-  private let filesystem: Filesystem?
+  private let filesystem: FilesystemParts?
   /// Judges who may see data that only operators of the process may see.
   private let operators: Operators
   /// Knows which processes answer for other clusters' directories.
@@ -22,7 +22,7 @@ package struct DiscoveryResponder: Sendable {
   ///   - refusalStep: refusals are sent at multiples of this time after the request. Otherwise a caller could tell data
   ///     that must be read from the disk from data in memory.
   package init(
-    cluster: any AnsweringCluster, filesystem: Filesystem?, operators: Operators? = nil, routes: ProcessFinder,
+    cluster: any AnsweringCluster, filesystem: FilesystemParts?, operators: Operators? = nil, routes: ProcessFinder,
     refusalStep: Duration = DiscoveryLimits.refusalRoundingInterval
   ) {
     self.cluster = cluster
@@ -31,7 +31,7 @@ package struct DiscoveryResponder: Sendable {
       operators
       ?? Operators(home: cluster.home) { () async throws(FilesystemError) in
         guard let filesystem else { throw .parentUnreachable }
-        return try await filesystem.knownOwners()
+        return try await filesystem.core.knownOwners()
       }
     self.processFinder = routes
     self.refusalRoundingInterval = refusalStep
@@ -148,7 +148,7 @@ package struct DiscoveryResponder: Sendable {
       return true
     }
     do throws(FilesystemError) {
-      _ = try await filesystem.stat(path, follow: false, for: credential.identity)
+      _ = try await filesystem.core.stat(path, follow: false, for: credential.identity)
     } catch {
       switch error {
       case .notFound: break
@@ -195,7 +195,7 @@ package struct DiscoveryResponder: Sendable {
     if let credential = caller.credential, self.credentialPathPermitsQuery(credential, at: scope) { return true }
     guard let filesystem else { throw .notServing }
     do throws(FilesystemError) {
-      return try await filesystem.mayQueryProcesses(scope, by: caller.identity).isPermitted
+      return try await filesystem.discovery.mayQueryProcesses(scope, by: caller.identity).isPermitted
     } catch {
       throw DiscoveryError(error)
     }
@@ -223,7 +223,9 @@ package struct DiscoveryResponder: Sendable {
     // Anonymous callers are redirected upwards only along a path that they may read.
     guard let filesystem else { throw .permissionDenied }
     do throws(FilesystemError) {
-      guard try await filesystem.ancestorsPermitTraversal(.anonymous) else { throw FilesystemError.permissionDenied }
+      guard try await filesystem.discovery.ancestorsPermitTraversal(.anonymous) else {
+        throw FilesystemError.permissionDenied
+      }
     } catch {
       throw DiscoveryError(error)
     }

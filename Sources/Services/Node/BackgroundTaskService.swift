@@ -5,9 +5,9 @@ internal import ServiceLifecycle
 
 /// Runs the background tasks of the cluster, while this process leads it.
 struct BackgroundTaskService: ServiceLifecycle.Service {
-  let filesystem: Filesystem
+  let filesystem: FilesystemParts
 
   func run() async throws {
-    await cancelWhenGracefulShutdown { await self.filesystem.runTasks() }
+    await cancelWhenGracefulShutdown { await self.filesystem.taskRunner.runTasks() }
   }
 }

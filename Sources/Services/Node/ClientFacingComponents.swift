@@ -25,7 +25,7 @@ extension Node {
   ///   - marks: returns the services that a principal's credential file names; nil when they are not known.
   ///   - startFrom: returns the processes from which a new process should start.
   func clientFacingComponents(
-    _ context: NodeContext, _ discovery: NodeDiscovery, _ filesystem: Filesystem?, sectors: SectorServiceHandler?,
+    _ context: NodeContext, _ discovery: NodeDiscovery, _ filesystem: FilesystemParts?, sectors: SectorServiceHandler?,
     needs: ConnectionPriorities, marks: @escaping @Sendable (TreePath) -> [Trust.Service]?,
     startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])]
   ) -> ClientFacingComponents {

@@ -25,9 +25,9 @@ final class ConnectionPriorities: Sendable {
   }
 
   /// Finds members and owners in the data of this process's cluster.
-  convenience init(_ cluster: SectorCluster, _ filesystem: Filesystem?) {
+  convenience init(_ cluster: SectorCluster, _ filesystem: FilesystemParts?) {
     self.init(isMember: { cluster.roles.isMember($0) }) {
-      await cluster.roles.ownersWithReserve().union(filesystem?.ownersWithReservedCapacity() ?? [])
+      await cluster.roles.ownersWithReserve().union(filesystem?.core.ownersWithReservedCapacity() ?? [])
     }
   }
 

@@ -61,7 +61,7 @@ extension Node {
     let sectorHandler: SectorServiceHandler
     /// Nil if the process's credential does not name the filesystem service, or the process was not given the key of
     /// its directory.
-    let filesystem: Filesystem?
+    let filesystem: FilesystemParts?
     let parent: ParentCluster?
     /// The records of the home and the directories above it; nil in the root's cluster.
     let ancestors: AncestorCache?
@@ -136,7 +136,7 @@ extension Node {
       logger: self.logger)
   }
 
-  func makeFilesystem(_ sectors: SectorCluster, _ context: NodeContext) async throws -> Filesystem? {
+  func makeFilesystem(_ sectors: SectorCluster, _ context: NodeContext) async throws -> FilesystemParts? {
     let identity = context.identity
     guard identity.file.services.contains(.filesystem) else { return nil }
     var home: FilesystemHome?
@@ -149,7 +149,7 @@ extension Node {
     }
     let network = context.network
     let parent = context.home?.ancestors.last?.path
-    let filesystem = try await Filesystem(
+    let filesystem = try await FilesystemParts(
       sectors: sectors, identity: identity.credential, keys: identity.keys, pool: context.pool, home: home,
       volumes: network.volumes,
       neighbours: RemoteLookups(
@@ -158,7 +158,7 @@ extension Node {
       now: WallClock.nanoseconds)
     if let home = context.home {
       await self.parentCache(of: home, context).restore(to: filesystem)
-      sectors.roles.noteHomeAttributes(from: filesystem.ancestors)
+      sectors.roles.noteHomeAttributes(from: filesystem.core.ancestors)
     }
     // Other filesystem services may still be running uploads. So remove unfinished ones only if the cluster has no
     // other service. Gateways and processes of directories below may write to this cluster, too.
@@ -166,7 +166,7 @@ extension Node {
       process.path != identity.credential.path && process.credential.claims.services.contains(.filesystem)
     }
     if others.isEmpty, sectors.replica.status.membership.members == [sectors.replica.member] {
-      let removed = try await filesystem.removeAbandonedUploads(olderThan: 0)
+      let removed = try await filesystem.collector.removeAbandonedUploads(olderThan: 0)
       if removed > 0 {
         self.logger.info("removed unfinished files of the last run", metadata: ["count": "\(removed)"])
       }
@@ -177,11 +177,11 @@ extension Node {
   /// Returns the filesystem service's cache of the directories above, or makes and restores one if the member has no
   /// such service. Lends the cache to the sector service. Returns nil in the root's cluster.
   private func ancestorCache(
-    _ sectors: SectorCluster, _ filesystem: Filesystem?, _ context: NodeContext
+    _ sectors: SectorCluster, _ filesystem: FilesystemParts?, _ context: NodeContext
   ) async -> AncestorCache? {
     guard let home = context.home else { return nil }
     let ancestors =
-      filesystem?.ancestors
+      filesystem?.core.ancestors
       ?? AncestorCache(home: home.directory, below: home.ancestors, member: sectors, volumes: context.network.volumes)
     if filesystem == nil, let copies = await self.parentCache(of: home, context).read() {
       ancestors.restore(copies.homeAndAncestorRecords)

@@ -40,7 +40,7 @@ struct ServerComponents {
   /// rejected.
   var mayConnect: @Sendable (VerifiedCredential) -> Bool = { _ in true }
 
-  var filesystem: Filesystem? { self.member?.filesystem ?? self.gateway?.filesystem }
+  var filesystem: FilesystemParts? { self.member?.filesystem ?? self.gateway?.filesystem }
 }
 
 extension Node {

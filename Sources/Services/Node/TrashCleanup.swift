@@ -7,7 +7,7 @@ internal import Trust
 
 /// Counts the files in the cluster's trash, and removes those whose time is over, while this process leads the cluster.
 struct TrashCleanup: ServiceLifecycle.Service {
-  let filesystem: Filesystem
+  let filesystem: FilesystemParts
   let logger: Logger
 
   func run() async throws {

@@ -138,13 +138,15 @@ struct AnswersTests {
       try await self.fill(tree)
       // The directory's key is sealed to the caller. Only the readcap counts, because the mark is gone.
       let caller = CallerIdentity.principal(path("/closed/fs"))
-      #expect(try await !tree.root.filesystem.mayQueryProcesses(path("/closed/inner"), by: caller).isPermitted)
+      #expect(
+        try await !tree.root.filesystem.discovery.mayQueryProcesses(path("/closed/inner"), by: caller).isPermitted)
       try await tree.close("/closed", mode: 0o755)
       try await tree.add(.process, "/closed/fs", [.filesystem])
       try await tree.close("/closed")
-      #expect(try await tree.root.filesystem.mayQueryProcesses(path("/closed/inner"), by: caller).isPermitted)
-      #expect(try await tree.root.filesystem.mayQueryProcesses(path("/closed/nothing"), by: caller).isPermitted)
-      #expect(try await !tree.root.filesystem.mayQueryProcesses(path("/open/secret"), by: caller).isPermitted)
+      #expect(try await tree.root.filesystem.discovery.mayQueryProcesses(path("/closed/inner"), by: caller).isPermitted)
+      #expect(
+        try await tree.root.filesystem.discovery.mayQueryProcesses(path("/closed/nothing"), by: caller).isPermitted)
+      #expect(try await !tree.root.filesystem.discovery.mayQueryProcesses(path("/open/secret"), by: caller).isPermitted)
     }
   }
 
@@ -183,7 +185,7 @@ struct AnswersTests {
       #expect(self.redirect(try await self.find(tree.site, .contained, "/open", by: .anonymous))?.directory == .root)
       // The root directory's mode also applies below it in other clusters.
       try await tree.close("/")
-      try await tree.site.filesystem.refreshAncestors()
+      try await tree.site.filesystem.core.refreshAncestors()
       for scope in ["/site/deep", "/site", "/site/nothing", "/open"] {
         await #expect(throws: DiscoveryError.permissionDenied) {
           try await self.find(tree.site, .contained, scope, by: .anonymous)
@@ -337,7 +339,7 @@ struct AnswersTests {
       }
       var change = AttributeChange()
       change.owner = path("/ann")
-      _ = try await tree.root.filesystem.setAttributes(
+      _ = try await tree.root.filesystem.attributes.setAttributes(
         path("/site"), follow: false, change, OperationContext(caller: .principal(TwoClusters.owner)))
       try await tree.site.answers.requireOperator(try tree.caller("/ann"))
       try await tree.site.answers.requireOperator(try tree.caller("/owner"))

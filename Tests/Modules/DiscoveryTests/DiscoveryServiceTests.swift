@@ -204,7 +204,7 @@ struct DiscoveryServiceTests {
             #expect(look() == 0)
             try await Task.sleep(for: .milliseconds(20))
           }
-          _ = try await tree.site.filesystem.remove(
+          _ = try await tree.site.filesystem.removals.remove(
             path("/site/deep/bob"), expecting: .any, OperationContext(caller: .principal(TwoClusters.owner)))
           let deadline = ContinuousClock.now + .seconds(60)
           while look() == 0 {

@@ -71,8 +71,8 @@ struct SecrecyTests {
             seen.insert(try await self.refusal(tree, kind, there, caller))
             seen.insert(try await self.refusal(tree, kind, missing, caller))
           }
-          let judged = try await tree.root.filesystem.mayQueryProcesses(path(there), by: caller.identity)
-          let other = try await tree.root.filesystem.mayQueryProcesses(path(missing), by: caller.identity)
+          let judged = try await tree.root.filesystem.discovery.mayQueryProcesses(path(there), by: caller.identity)
+          let other = try await tree.root.filesystem.discovery.mayQueryProcesses(path(missing), by: caller.identity)
           #expect(judged == other, "\(there) and \(missing) for \(caller.identity)")
           #expect(judged.recordReadCount > 0)
         }
@@ -91,12 +91,13 @@ struct SecrecyTests {
       for (there, missing) in Self.pairs {
         for scope in [there, missing] {
           let path = path(scope)
-          let judged = try await tree.root.filesystem.mayQueryProcesses(path, by: ann)
+          let judged = try await tree.root.filesystem.discovery.mayQueryProcesses(path, by: ann)
           #expect(judged.recordReadCount == path.depth + 1, "\(scope)")
         }
       }
       // An anonymous caller can never have access behind a closed directory, so nothing is read there.
-      let closed = try await tree.root.filesystem.mayQueryProcesses(path("/closed/inner/deep"), by: .anonymous)
+      let closed = try await tree.root.filesystem.discovery.mayQueryProcesses(
+        path("/closed/inner/deep"), by: .anonymous)
       #expect(!closed.isPermitted && closed.recordReadCount == 2)
     }
   }
@@ -121,15 +122,15 @@ struct SecrecyTests {
         // Information about the directories above is cached for two seconds. On a busy machine it sometimes expires.
         for _ in 0..<20 where askedCount > 0 {
           if isReachable {
-            try await tree.site.filesystem.refreshAncestors()
-            _ = try await tree.site.filesystem.mayQueryProcesses(path("/site/closed"), by: identity)
+            try await tree.site.filesystem.core.refreshAncestors()
+            _ = try await tree.site.filesystem.discovery.mayQueryProcesses(path("/site/closed"), by: identity)
           }
           let before = tree.siteVolumes.count
           for scope in [
             "/site/closed", "/site/nothing", "/site/closed/deep", "/site/nothing/deep", "/site/closed/none",
           ] {
             let path = path(scope)
-            let judged = try await tree.site.filesystem.mayQueryProcesses(path, by: identity)
+            let judged = try await tree.site.filesystem.discovery.mayQueryProcesses(path, by: identity)
             #expect(!judged.isPermitted)
             #expect(judged.recordReadCount == path.depth, "\(scope)")
             refusals.insert(

@@ -18,7 +18,7 @@ final class TwoClusters: Sendable {
   struct Side {
     let process: VerifiedCredential
     let group: SectorCluster
-    let filesystem: Filesystem
+    let filesystem: FilesystemParts
     let routes: ProcessFinder
     let answers: DiscoveryResponder
   }
@@ -55,22 +55,23 @@ final class TwoClusters: Sendable {
       .process, "/site/nas1", services: [.sector, .filesystem], addresses: [siteAddress])
     let eve = try domain.principal(.user, "/site/old/eve")
     let volumes = (root: InProcessVolumes(), site: InProcessVolumes())
-    let rootFilesystem = try await Filesystem(
+    let rootFilesystem = try await FilesystemParts(
       sectors: root, identity: node.credential, keys: node.keys, pool: domain.pool, volumes: volumes.root,
       now: presentTime)
     let request = OperationContext(caller: InProcessDomain.owner)
     // Contents that exist before the delegation stay in the root cluster.
     for directory in [sitePath, path("/site/old")] {
-      _ = try await rootFilesystem.makeDirectory(directory, mode: Mode(truncating: 0o755), parents: false, request)
+      _ = try await rootFilesystem.creations.makeDirectory(
+        directory, mode: Mode(truncating: 0o755), parents: false, request)
     }
-    _ = try await rootFilesystem.addCredential(eve.file.bytes, request)
-    let admission = try await rootFilesystem.addCredential(nas.file.bytes, request)
-    let place = try await rootFilesystem.resolvedPath(of: sitePath, for: InProcessDomain.owner, follow: false)
+    _ = try await rootFilesystem.credentials.addCredential(eve.file.bytes, request)
+    let admission = try await rootFilesystem.credentials.addCredential(nas.file.bytes, request)
+    let place = try await rootFilesystem.core.resolvedPath(of: sitePath, for: InProcessDomain.owner, follow: false)
     guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.credentialDirectory) }
     try await domain.withCluster(serving: sitePath, by: nas, admission, below: root) { site in
       volumes.root.set(site.generation, site)
       volumes.site.set(.root, root)
-      let siteFilesystem = try await Filesystem(
+      let siteFilesystem = try await FilesystemParts(
         sectors: site, identity: nas.credential, keys: nas.keys, pool: domain.pool,
         home: FilesystemHome(
           path: sitePath, fileID: admission.credentialDirectory, key: key,
@@ -109,19 +110,19 @@ final class TwoClusters: Sendable {
 
   private var asOwner: OperationContext { OperationContext(caller: InProcessDomain.owner) }
 
-  private func filesystem(for place: TreePath) -> Filesystem {
+  private func filesystem(for place: TreePath) -> FilesystemParts {
     path("/site").isAncestor(of: place) ? self.site.filesystem : self.root.filesystem
   }
 
   func makeDirectory(_ text: String, mode: UInt32 = 0o755) async throws {
     let path = path(text)
-    _ = try await self.filesystem(for: path).makeDirectory(
+    _ = try await self.filesystem(for: path).creations.makeDirectory(
       path, mode: Mode(truncating: mode), parents: false, self.asOwner)
   }
 
   func put(_ text: String, mode: UInt32 = 0o644) async throws {
     let path = path(text)
-    var upload = try await self.filesystem(for: path).beginUpload(
+    var upload = try await self.filesystem(for: path).uploads.beginUpload(
       path, mode: Mode(truncating: mode), mustBeNew: true, self.asOwner)
     try await upload.append([1, 2, 3])
     _ = try await upload.finish(modified: nil)
@@ -131,7 +132,7 @@ final class TwoClusters: Sendable {
   func close(_ text: String, mode: UInt32 = 0o700) async throws {
     var change = AttributeChange()
     change.mode = Mode(truncating: mode)
-    _ = try await self.root.filesystem.setAttributes(path(text), follow: false, change, self.asOwner)
+    _ = try await self.root.filesystem.attributes.setAttributes(path(text), follow: false, change, self.asOwner)
   }
 
   /// Adds a credential to the tree and returns its caller. The directory must permit the process to write.
@@ -142,7 +143,7 @@ final class TwoClusters: Sendable {
     // The root cluster stores the credentials directly in the site's directory.
     let filesystem =
       principal.path.parent == path("/site") ? self.root.filesystem : self.filesystem(for: principal.path)
-    _ = try await filesystem.addCredential(principal.file.bytes, self.asOwner)
+    _ = try await filesystem.credentials.addCredential(principal.file.bytes, self.asOwner)
     self.note(principal)
     return .credential(principal.credential)
   }
@@ -196,7 +197,7 @@ final class TestCalls: Sendable {
   }
 
   fileprivate func side(
-    _ process: VerifiedCredential, _ group: SectorCluster, _ filesystem: Filesystem, parent: Redirect?
+    _ process: VerifiedCredential, _ group: SectorCluster, _ filesystem: FilesystemParts, parent: Redirect?
   ) -> TwoClusters.Side {
     let routes = ProcessFinder(
       cluster: MemberCluster(group), caller: Caller(calls: self, credential: process), parent: { parent },

@@ -51,10 +51,11 @@ struct AnyMomentTests {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
         let (gate, process) = (Gate(), domain.process)
-        let one = try await Filesystem(
+        let one = try await FilesystemParts(
           gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
           identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-          neighbours: RemoteLookups(), now: presentTime)
+          neighbours: RemoteLookups(), now: presentTime
+        ).core
         try await body(Services(gate: gate, one: one, other: try await domain.filesystem(group)))
       }
     }

@@ -53,10 +53,11 @@ struct CrossingTests {
         site.siteGate.close(after: count)
         let isDone = (try? await step.perform(site.rootFilesystem)) != nil
         site.siteGate.open()
-        let other = try await Filesystem(
+        let other = try await FilesystemParts(
           sectors: site.root, identity: site.domain.process.credential, keys: site.domain.process.keys,
           pool: site.domain.pool,
-          volumes: Volumes(site), now: presentTime)
+          volumes: Volumes(site), now: presentTime
+        ).core
         let names = try await Self.contents(other)
         #expect(names == step.before || names == step.after, "\(step), broken off after \(count)")
         if isDone { #expect(names == step.after) }

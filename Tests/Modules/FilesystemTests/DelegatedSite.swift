@@ -61,9 +61,10 @@ struct DelegatedSite {
     let clock = TestClock()
     let volumes = (root: InProcessVolumes(), site: InProcessVolumes())
     let anotherRoot: @Sendable () async throws -> Filesystem = {
-      try await Filesystem(
+      try await FilesystemParts(
         sectors: root, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,
-        volumes: volumes.root, format1NameCountMax: format1NameCountMax, now: presentTime)
+        volumes: volumes.root, format1NameCountMax: format1NameCountMax, now: presentTime
+      ).core
     }
     let rootFilesystem = try await anotherRoot()
     try await rootFilesystem.makeDirectory("/site")
@@ -79,13 +80,14 @@ struct DelegatedSite {
       volumes.site.set(.root, GatedVolume(base: root, gate: gates.root, caller: nas.credential))
       let ancestors = [FilesystemHome.Cluster(generation: .root, path: .root, fileID: .rootDirectory)]
       let another: @Sendable () async throws -> Filesystem = {
-        try await Filesystem(
+        try await FilesystemParts(
           sectors: site, identity: nas.credential, keys: nas.keys, pool: domain.pool,
           home: FilesystemHome(path: Self.path, fileID: admission.credentialDirectory, key: key, ancestors: ancestors),
           volumes: volumes.site,
           neighbours: RemoteLookups(parent: {
             Redirection(directory: .root, processes: [.init(path: TestDomains.path("/node1"), addresses: [])])
-          }), format1NameCountMax: format1NameCountMax, now: { clock.now })
+          }), format1NameCountMax: format1NameCountMax, now: { clock.now }
+        ).core
       }
       try await body(
         DelegatedSite(

@@ -112,9 +112,10 @@ struct DirectoryDrainTests {
       let place = try await site.rootFilesystem.resolvedPath(
         of: DelegatedSite.path, for: InProcessDomain.owner, follow: false)
       let directory = try #require(place.found).state
-      let staging = DrainStaging(filesystem: site.rootFilesystem, drainedDirectory: directory.fileID)
+      let staging = DrainStaging(drains: site.rootFilesystem.parts.drains, drainedDirectory: directory.fileID)
       var pass = DrainPass(
-        site.rootFilesystem, of: directory, generation: DelegatedSite.generation, to: try await staging.findOrMake(),
+        site.rootFilesystem.parts.drains, of: directory, generation: DelegatedSite.generation,
+        to: try await staging.findOrMake(),
         try await site.progress())
       try await pass.run(.exceptCredentials)
       _ = try await filesystem.write([3], to: path("/site/f"), at: end / 2, filesystem.asOwner)
@@ -136,9 +137,10 @@ struct DirectoryDrainTests {
       _ = try await filesystem.checkDrain(DelegatedSite.path, for: InProcessDomain.owner)
       let place = try await filesystem.resolvedPath(of: DelegatedSite.path, for: InProcessDomain.owner, follow: false)
       let directory = try #require(place.found).state
-      let staging = DrainStaging(filesystem: filesystem, drainedDirectory: directory.fileID)
+      let staging = DrainStaging(drains: filesystem.parts.drains, drainedDirectory: directory.fileID)
       var pass = DrainPass(
-        filesystem, of: directory, generation: DelegatedSite.generation, to: try await staging.findOrMake(),
+        filesystem.parts.drains, of: directory, generation: DelegatedSite.generation,
+        to: try await staging.findOrMake(),
         try await site.progress())
       try await pass.run(.exceptCredentials)
       #expect(pass.byteCount > 3 << 20)
@@ -672,16 +674,18 @@ extension DelegatedSite {
     let place = try await self.rootFilesystem.resolvedPath(of: Self.path, for: InProcessDomain.owner, follow: false)
     let directory = try #require(place.found).state
     self.rootFilesystem.volumes.note(Self.generation, serving: Self.path, directory.fileID)
-    let target = try await DrainStaging(filesystem: self.rootFilesystem, drainedDirectory: directory.fileID)
+    let target = try await DrainStaging(drains: self.rootFilesystem.parts.drains, drainedDirectory: directory.fileID)
       .findOrMake()
     return DrainPass(
-      self.rootFilesystem, of: directory, generation: Self.generation, to: target, try await self.progress())
+      self.rootFilesystem.parts.drains, of: directory, generation: Self.generation, to: target,
+      try await self.progress())
   }
 
   /// The copies, under their final names.
   fileprivate func stagedImage() async throws -> Image {
     let root = self.rootFilesystem
-    let target = try await DrainStaging(filesystem: root, drainedDirectory: try await self.directory).findOrMake()
+    let target = try await DrainStaging(drains: root.parts.drains, drainedDirectory: try await self.directory)
+      .findOrMake()
     var image = Image()
     func add(_ directory: InodeState, _ text: String) async throws {
       for entry in try await root.newestEntries(in: directory) ?? [] {

@@ -15,9 +15,10 @@ extension InProcessDomain {
     _ group: SectorCluster, knownByteCountMax: Int = 64 << 20, wear: KeyUsageLimit = KeyUsageLimit(),
     format1NameCountMax: Int = Filesystem.defaultFormat1NameCountMax
   ) async throws -> Filesystem {
-    try await Filesystem(
+    try await FilesystemParts(
       sectors: group, identity: self.process.credential, keys: self.process.keys, pool: self.pool,
-      knownByteCountMax: knownByteCountMax, wear: wear, format1NameCountMax: format1NameCountMax, now: presentTime)
+      knownByteCountMax: knownByteCountMax, wear: wear, format1NameCountMax: format1NameCountMax, now: presentTime
+    ).core
   }
 
   func withFilesystem<Result>(_ body: (Filesystem) async throws -> Result) async throws -> Result {

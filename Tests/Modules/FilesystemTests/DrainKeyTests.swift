@@ -193,10 +193,10 @@ struct DrainSwitchTests {
         #expect(try await root.commit(&edit) != nil)
         // Another process may still be comparing copies. It must not change them any more.
         let file = try await site.directory
-        let staging = try #require(try await DrainStaging(filesystem: root, drainedDirectory: file).find())
+        let staging = try #require(try await DrainStaging(drains: root.parts.drains, drainedDirectory: file).find())
         let present = try #require(try await root.locateInode(file)?.state)
         var pass = DrainPass(
-          root, of: present, generation: DelegatedSite.generation, to: staging, try await site.progress())
+          root.parts.drains, of: present, generation: DelegatedSite.generation, to: staging, try await site.progress())
         do throws(FilesystemError) {
           try await pass.run(.all)
           Issue.record("\(left): the copies are in use")

@@ -84,10 +84,11 @@ extension DelegatedSite {
     let volumes = InProcessVolumes()
     volumes.set(
       Self.generation, GatedVolume(base: self.site, gate: self.siteGate, caller: self.domain.process.credential))
-    return try await Filesystem(
+    return try await FilesystemParts(
       sectors: self.root, identity: self.domain.process.credential, keys: self.domain.process.keys,
       pool: self.domain.pool,
-      volumes: volumes, now: presentTime)
+      volumes: volumes, now: presentTime
+    ).core
   }
 
   /// Checks that only the cluster above serves the directory.

@@ -25,10 +25,11 @@ struct GatewayReadTests {
       try await domain.withGroup { group in
         let (gate, process) = (Gate(), domain.process)
         gate.dropsPins.withLock { $0 = true }
-        let gateway = try await Filesystem(
+        let gateway = try await FilesystemParts(
           gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
           identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-          neighbours: RemoteLookups(), now: presentTime)
+          neighbours: RemoteLookups(), now: presentTime
+        ).core
         try await body(gateway, gate, try await domain.filesystem(group))
       }
     }
@@ -38,7 +39,7 @@ struct GatewayReadTests {
   func replacedAtAnyMoment() async throws {
     try await self.withGateway { gateway, gate, member in
       let handler = FilesystemServiceHandler(
-        gateway, OpenFiles(gateway, in: ActorRuntime(process: "/node1")),
+        gateway.parts, OpenFiles(gateway.parts, in: ActorRuntime(process: "/node1")),
         introduction: .init(rootCertificate: [], startFrom: { [] }))
       let (old, new) = ([UInt8](repeating: 1, count: Self.byteCount), [UInt8](repeating: 2, count: Self.byteCount))
       for moment in 0... {

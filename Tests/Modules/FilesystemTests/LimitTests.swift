@@ -20,7 +20,7 @@ struct CommitLimitTests {
   @Test("Names that a drain changes together fit into a commit, even if each is in another sector")
   func drainedNames() {
     for sectorSize in RecordLimits.sectorSizes {
-      let count = Filesystem.switchOverNameCountMax(sectorSize: sectorSize)
+      let count = Drains.switchOverNameCountMax(sectorSize: sectorSize)
       #expect(count > 0)
       #expect(2 * count * (sectorSize + TreeShape.nodeByteCount) <= SectorLimits.commitByteCountMax)
     }
@@ -112,7 +112,7 @@ struct PageTests {
           path("/d"), after: cursor, count: 1_000, withInfo: true, for: InProcessDomain.owner)
         let message = Blocktree_V1_ListResponse.with { $0.entries = page.entries.map(\.message) }
         let bytes: [UInt8] = try message.serializedBytes()
-        #expect(bytes.count <= Filesystem.listingPageByteCountMax)
+        #expect(bytes.count <= Listings.listingPageByteCountMax)
         #expect(page.entries.allSatisfy { $0.info?.rules.entries.count == 60 })
         names += page.entries.map(\.name.description)
         cursor = page.next
@@ -128,7 +128,7 @@ struct PageTests {
 struct RequestTests {
   private func handler(_ filesystem: Filesystem) -> FilesystemServiceHandler {
     FilesystemServiceHandler(
-      filesystem, OpenFiles(filesystem, in: ActorRuntime(process: "/node1")),
+      filesystem.parts, OpenFiles(filesystem.parts, in: ActorRuntime(process: "/node1")),
       introduction: .init(rootCertificate: [], startFrom: { [] }))
   }
 

@@ -24,7 +24,7 @@ struct LostNamesTests {
   }
 
   private func remove(
-    _ text: String, _ kind: Filesystem.ExpectedFileType = .file, as caller: CallerIdentity, of filesystem: Filesystem
+    _ text: String, _ kind: ExpectedFileType = .file, as caller: CallerIdentity, of filesystem: Filesystem
   ) async throws {
     try await filesystem.remove(path(text), expecting: kind, OperationContext(caller: caller))
   }

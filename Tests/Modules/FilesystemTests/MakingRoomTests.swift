@@ -187,7 +187,7 @@ struct MakingRoomTests {
       var shortage = Shortage()
       shortage.set(.disk, missing: 1)
       for (seconds, stepCount) in [(0, nil), (600, 1)] as [(Int, Int?)] {
-        let maker = RoomMaker(filesystem: home.filesystem, member: home.group, timeout: .seconds(seconds))
+        let maker = RoomMaker(keeper: home.filesystem.trashKeeper, member: home.group, timeout: .seconds(seconds))
         var planner = EvictionPlanner(maker, RoomRequest(writer: nil, reach: .allItems), shortage)
         let steps = try await planner.plan()
         #expect(steps?.count == stepCount)
@@ -198,7 +198,7 @@ struct MakingRoomTests {
   @Test("Nothing is deleted for a full disk while a snapshot is open, or after deleting has freed nothing")
   func heldSpace() async throws {
     try await Home.with(limit: 10) { home in
-      let monitor = home.filesystem.fullDisk
+      let monitor = home.filesystem.trashKeeper.state.fullDisk
       let snapshot = try await home.group.store.snapshot()
       #expect(!monitor.canFreeSpace(of: home.group))
       snapshot.close()

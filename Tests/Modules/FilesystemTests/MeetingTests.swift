@@ -29,7 +29,7 @@ struct MeetingTests {
         }
         // Each attempt reads the clock. After 16 reads, the change is marked as failed.
         let timesLeft = Mutex(16)
-        let filesystem = try await Filesystem(
+        let filesystem = try await FilesystemParts(
           sectors: group, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool
         ) {
           let isKnown = timesLeft.withLock { left in
@@ -38,7 +38,7 @@ struct MeetingTests {
           }
           if isKnown { group.state.withLock { $0.inFlight.removeFailed(.max, [next.fileID.inode]) } }
           return presentTime()
-        }
+        }.core
         let before = try #require(try await group.record(.rootDirectory)).version
         try await filesystem.put("/f", [1])
         #expect(timesLeft.withLock { $0 } <= 0, "It was not refused.")
@@ -161,10 +161,11 @@ struct MeetingTests {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
         let (gate, process) = (Gate(), domain.process)
-        let gateway = try await Filesystem(
+        let gateway = try await FilesystemParts(
           gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
           identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-          neighbours: RemoteLookups(), now: presentTime)
+          neighbours: RemoteLookups(), now: presentTime
+        ).core
         try await gateway.makeDirectory("/first")
         gate.loseAnswers()
         let names = ["a", "b", "c"]
@@ -191,7 +192,7 @@ struct MeetingTests {
 
   @Test(
     "An upload ends in the directory that has the path at its end",
-    arguments: [1, 2 * Filesystem.Upload.bufferByteCount + 1])
+    arguments: [1, 2 * Upload.bufferByteCount + 1])
   func replacedDirectory(byteCount: Int) async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
       try await filesystem.makeDirectory("/d")

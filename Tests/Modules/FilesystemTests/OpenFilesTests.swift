@@ -39,7 +39,8 @@ struct OpenFilesTests {
       self.filesystem = filesystem
       self.runtime = ActorRuntime(process: path)
       self.offset = clock
-      self.files = OpenFiles(filesystem, in: self.runtime, findEnded: ended, isRemoved: isRemoved, now: { clock.now })
+      self.files = OpenFiles(
+        filesystem.parts, in: self.runtime, findEnded: ended, isRemoved: isRemoved, now: { clock.now })
     }
 
     func wait(_ duration: Duration) { self.offset.offset.withLock { $0 += duration } }
@@ -317,7 +318,7 @@ struct OpenFilesTests {
       await #expect(throws: FilesystemError.outOfOrder) { try await write(5, after: 2) }
       #expect(try await filesystem.get("/file") == [1, 2, 3])
       // No write can follow a failed one.
-      let limit = Filesystem.openFileWriteByteCountMax
+      let limit = FileWrites.openFileWriteByteCountMax
       await #expect(throws: FilesystemError.self) { try await write(4, after: 3, count: limit + 1) }
       await #expect(throws: FilesystemError.outOfOrder) { try await write(5, after: 4) }
       await #expect(throws: FilesystemError.outOfOrder) { try await write(5, after: 3) }

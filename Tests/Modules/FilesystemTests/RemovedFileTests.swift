@@ -154,7 +154,7 @@ struct RemovedFileTests {
     try await InProcessDomain.withFilesystem { _, filesystem in
       let read = try await filesystem.put("/f", [1])
       let handler = FilesystemServiceHandler(
-        filesystem, OpenFiles(filesystem, in: ActorRuntime(process: "/node1")),
+        filesystem.parts, OpenFiles(filesystem.parts, in: ActorRuntime(process: "/node1")),
         introduction: .init(rootCertificate: [], startFrom: { [] }))
       var removal = Blocktree_V1_RemoveRequest()
       removal.path = "/f"

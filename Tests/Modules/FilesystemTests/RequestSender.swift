@@ -20,7 +20,7 @@ struct RequestSender {
   var filesystem: Filesystem { self.process.filesystem }
 
   private var handler: FilesystemServiceHandler {
-    .init(self.filesystem, self.process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
+    .init(self.filesystem.parts, self.process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
   }
 
   /// Runs `body` with senders for two services of one cluster, which share a session.

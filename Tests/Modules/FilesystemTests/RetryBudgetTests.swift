@@ -17,9 +17,9 @@ struct RetryBudgetTests {
       var attemptCount = 0
       do throws(FilesystemError) {
         try await RetryBudget.begin { () async throws(FilesystemError) in
-          try await filesystem.retryingConflicts { () async throws(FilesystemError) -> Void? in
+          try await Retry.onConflict { () async throws(FilesystemError) -> Void? in
             try await filesystem.retryingPathLookup { () async throws(FilesystemError) -> Void? in
-              try await filesystem.retryingConflicts { () async throws(FilesystemError) -> Void? in
+              try await Retry.onConflict { () async throws(FilesystemError) -> Void? in
                 attemptCount += 1
                 return nil
               }
@@ -100,10 +100,11 @@ struct RetryBudgetTests {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
         let (gate, process) = (Gate(), domain.process)
-        let gateway = try await Filesystem(
+        let gateway = try await FilesystemParts(
           gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
           identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-          neighbours: RemoteLookups(), now: presentTime)
+          neighbours: RemoteLookups(), now: presentTime
+        ).core
         try await gateway.makeDirectory("/d")
         try await gateway.put("/f", [1])
         try await body(gateway, gate)
@@ -142,7 +143,7 @@ struct RetryBudgetTests {
     var attemptCount = 0
     return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
       () async throws(SectorError) -> Int in
-      try await Filesystem.retryingDuringElection { () async throws(SectorError) -> Int in
+      try await Retry.duringElection { () async throws(SectorError) -> Int in
         attemptCount += 1
         guard attemptCount > refusalCount else { throw .notLeader(nil) }
         return attemptCount
@@ -178,7 +179,7 @@ struct RetryBudgetTests {
       var attemptCount = 0
       do throws(FilesystemError) {
         try await RetryBudget.begin(retriesMax: 3) { () async throws(FilesystemError) in
-          try await filesystem.retryingWithRoom { () async throws(FilesystemError) -> Void in
+          try await Retry.withRoom { () async throws(FilesystemError) -> Void in
             attemptCount += 1
             throw refusal
           } makeRoom: { refused in
@@ -199,7 +200,7 @@ struct RetryBudgetTests {
     var attemptCount = 0
     let remaining = await RetryBudget.begin(retriesMax: 1) { () async -> Int in
       // Each attempt takes a second.
-      try? await Filesystem.waitingForLocks(
+      try? await Retry.waitingForLocks(
         with: .whileLocked(timeout: .seconds(4)), now: { start + .seconds(attemptCount) }
       ) { () async throws(SectorError) -> Void in
         attemptCount += 1

@@ -21,7 +21,7 @@ struct SlowUploadTests {
       let filesystem = site.siteFilesystem
       var upload = try await filesystem.beginUpload(
         path("/site/slow"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-      var data = [UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1)
+      var data = [UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1)
       try await upload.append(data)
       #expect(try site.markedCount == 1)
       for round in 0..<8 {
@@ -50,7 +50,7 @@ struct SlowUploadTests {
       request.isFirstAttempt = isFirstAttempt
       var upload = try await filesystem.beginUpload(
         path("/site/file"), mode: Mode(truncating: 0o644), mustBeNew: false, request)
-      let data = [UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1)
+      let data = [UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1)
       try await upload.append(data)
       // The user runs many short commands.
       try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -78,7 +78,7 @@ struct SlowUploadTests {
       let filesystem = site.rootFilesystem
       var upload = try await filesystem.beginUpload(
         path("/site/file"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-      let data = [UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1)
+      let data = [UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1)
       site.siteGate.refuseCommits(.unreachable(DelegatedSite.generation))
       async let reopened: Void = {
         while site.siteGate.refusedCommitCount < 2 { try await Task.sleep(for: .milliseconds(10)) }
@@ -98,7 +98,7 @@ struct SlowUploadTests {
       let filesystem = site.siteFilesystem
       var upload = try await filesystem.beginUpload(
         path("/site/slow"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-      try await upload.append([UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1))
+      try await upload.append([UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1))
       _ = try await filesystem.names("/site")
       site.clock.advance(seconds: 61)
       #expect(try await filesystem.settleMarks(olderThan: Self.age) == 1)
@@ -112,7 +112,7 @@ struct SlowUploadTests {
   func clockJump() async throws {
     try await DelegatedSite.with { site in
       let filesystem = site.siteFilesystem
-      let data = [UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1)
+      let data = [UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1)
       var upload = try await filesystem.beginUpload(
         path("/site/slow"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
       try await upload.append(data)
@@ -142,11 +142,11 @@ struct SlowUploadTests {
   func brokenOffAmongOthers() async throws {
     try await DelegatedSite.with { site in
       let filesystem = site.siteFilesystem
-      var uploads: [Filesystem.Upload] = []
+      var uploads: [Upload] = []
       for name in ["one", "two", "lost"] {
         var upload = try await filesystem.beginUpload(
           path("/site/\(name)"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-        try await upload.append([UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1))
+        try await upload.append([UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1))
         uploads.append(upload)
       }
       for _ in 0..<4 {
@@ -176,10 +176,10 @@ struct SlowUploadTests {
       site.siteGate.close(after: 1)
       try await filesystem.put("/site/named", [1])
       site.siteGate.open()
-      func begin(_ name: String) async throws -> Filesystem.Upload {
+      func begin(_ name: String) async throws -> Upload {
         var upload = try await filesystem.beginUpload(
           path(name), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-        try await upload.append([UInt8](repeating: 7, count: 2 * Filesystem.Upload.bufferByteCount + 1))
+        try await upload.append([UInt8](repeating: 7, count: 2 * Upload.bufferByteCount + 1))
         return upload
       }
       // The service that received these crashes.
@@ -191,12 +191,12 @@ struct SlowUploadTests {
         let count = try await NamelessFileCleanup(site.site).removeAbandonedUploads(&scan)
         #expect(count == 0)
       }
-      try await slow.append([UInt8](repeating: 8, count: Filesystem.Upload.bufferByteCount))
+      try await slow.append([UInt8](repeating: 8, count: Upload.bufferByteCount))
       let count = try await NamelessFileCleanup(site.site).removeAbandonedUploads(&scan)
       #expect(count == 2)
       #expect(try site.markedCount == 2)
       let size = try await slow.finish(modified: nil).size
-      #expect(size == UInt64(3 * Filesystem.Upload.bufferByteCount + 1))
+      #expect(size == UInt64(3 * Upload.bufferByteCount + 1))
       #expect(try await filesystem.get("/site/named") == [1])
     }
   }

@@ -42,7 +42,7 @@ struct StreamedStepTests {
     _ header: (inout Blocktree_V1_WriteHeader) -> Void
   ) async throws -> UInt64 {
     let handler = FilesystemServiceHandler(
-      process.filesystem, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
+      process.filesystem.parts, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
     var first = Blocktree_V1_WriteRequest()
     first.header.writeMode = .append
     first.header.stepByteCount = UInt32(bytes.count)
@@ -65,7 +65,7 @@ struct StreamedStepTests {
 
   @Test(
     "A streamed write is one step, and is applied once",
-    arguments: [0, 1, 300_000, Filesystem.openFileWriteByteCountMax])
+    arguments: [0, 1, 300_000, FileWrites.openFileWriteByteCountMax])
   func step(byteCount: Int) async throws {
     try await Self.with { process, file, session in
       let bytes = makeBytes(byteCount) { UInt8(truncatingIfNeeded: $0 / 251) }
@@ -116,7 +116,7 @@ struct StreamedStepTests {
     try await Self.with { process, _, _ in
       let filesystem = process.filesystem
       let handler = FilesystemServiceHandler(
-        filesystem, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
+        filesystem.parts, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
       let next = Mutex(0)
       let messages = AsyncThrowingStream<Blocktree_V1_WriteRequest, any Error> {
         let number = next.withLock { next in
@@ -131,7 +131,7 @@ struct StreamedStepTests {
             $0.header.path = "/file"
             $0.header.writeMode = .atOffset
           }
-          $0.data = Data(repeating: 5, count: Filesystem.writeByteCountMax)
+          $0.data = Data(repeating: 5, count: FileWrites.writeByteCountMax)
         }
       }
       await #expect(throws: FilesystemError.fileChanged) {
@@ -156,7 +156,7 @@ struct StreamedStepTests {
   @Test("A streamed write is limited in size, and only numbered writes can be referred to")
   func refusals() async throws {
     try await Self.with { process, file, session in
-      let limit = Filesystem.openFileWriteByteCountMax
+      let limit = FileWrites.openFileWriteByteCountMax
       await #expect(throws: FilesystemError.tooLarge("data", limit: limit, found: limit + 1)) {
         try await Self.write([UInt8](repeating: 5, count: limit + 1), in: process) {
           $0.openFile = file

@@ -72,10 +72,11 @@ struct TrashTests {
 
         // This service stores nothing after `commitCount` commits, and gets no answer to them.
         let (gate, process) = (Gate(), domain.process)
-        let crashing = try await Filesystem(
+        let crashing = try await FilesystemParts(
           gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
           identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-          neighbours: RemoteLookups(), now: presentTime)
+          neighbours: RemoteLookups(), now: presentTime
+        ).core
         gate.close(after: commitCount)
         gate.loseAnswers()
         _ = try? await crashing.move("/d/\(name)", to: "/d/file")
@@ -515,9 +516,10 @@ extension InProcessDomain {
       try await domain.withGroup { group in
         if isLarge { try await group.allowLargeDirectories() }
         let clock = TestClock()
-        let filesystem = try await Filesystem(
+        let filesystem = try await FilesystemParts(
           sectors: group, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,
-          format1NameCountMax: isLarge ? 0 : Filesystem.defaultFormat1NameCountMax, now: { clock.now })
+          format1NameCountMax: isLarge ? 0 : Filesystem.defaultFormat1NameCountMax, now: { clock.now }
+        ).core
         try await body(clock, filesystem)
       }
     }

@@ -49,10 +49,10 @@ struct TwoServicesTests {
       try await other.remove("/d/y")
       var replacement = Edit(one, caller: InProcessDomain.owner)
       try await replacement.openDirectory(root)
-      let rename = Filesystem.Rename(
+      let rename = Rename(
         from: root, fromName: try PathComponent("e"), to: root, toName: entry.name, noReplace: false,
-        sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
-      _ = try await one.performRename(rename, Displacement(keepingNothing: one, one.asOwner), &replacement)
+        sourceAncestors: [root.fileID], targetAncestors: [root.fileID], sourceAccess: .open, targetAccess: .open)
+      _ = try await one.performRename(rename, Displacement(keepingNothing: one.parts.trash, one.asOwner), &replacement)
       try await other.put("/d/y", [3])
       #expect(try await one.commit(&replacement) == nil)
       #expect(try await one.get("/d/y") == [3])
@@ -109,10 +109,10 @@ struct TwoServicesTests {
       let root = one.homeDirectory
       var edit = Edit(one, caller: InProcessDomain.owner)
       try await edit.openDirectory(root)
-      let rename = Filesystem.Rename(
+      let rename = Rename(
         from: root, fromName: try PathComponent("site"), to: root, toName: try PathComponent("place"), noReplace: true,
-        sourceAncestors: [root.fileID], targetAncestors: [root.fileID])
-      _ = try await one.performRename(rename, Displacement(keepingNothing: one, one.asOwner), &edit)
+        sourceAncestors: [root.fileID], targetAncestors: [root.fileID], sourceAccess: .open, targetAccess: .open)
+      _ = try await one.performRename(rename, Displacement(keepingNothing: one.parts.trash, one.asOwner), &edit)
       try await other.add(domain.principal(.user, "/site/people/ann"))
       #expect(try await one.commit(&edit) == nil)
       await #expect(throws: FilesystemError.wrongType) { try await one.move("/site", to: "/place") }

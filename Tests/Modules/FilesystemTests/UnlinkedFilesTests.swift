@@ -154,7 +154,7 @@ struct UnlinkedFilesTests {
       let filesystem = site.siteFilesystem
       var upload = try await filesystem.beginUpload(
         path("/site/file"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
-      try await upload.append([UInt8](repeating: 1, count: 2 * Filesystem.Upload.bufferByteCount + 1))
+      try await upload.append([UInt8](repeating: 1, count: 2 * Upload.bufferByteCount + 1))
       let inode = try #require(try site.site.store.inodes(flag: .pendingMark).first)
       let file = FileID(generation: DelegatedSite.generation, inode: InodeNumber(inode))
       let open = OpenInode(file, opening: .random())

@@ -28,7 +28,7 @@ private final class RunningWatch: Sendable {
 
   /// Watches a path while `body` runs, which begins after the first report.
   static func with(
-    _ filesystem: Filesystem, _ request: Filesystem.WatchRequest, as caller: CallerIdentity = InProcessDomain.owner,
+    _ filesystem: Filesystem, _ request: WatchRequest, as caller: CallerIdentity = InProcessDomain.owner,
     _ body: (RunningWatch) async throws -> Void
   ) async throws {
     let watch = RunningWatch()

@@ -108,7 +108,7 @@ struct WrittenAttributesTests {
 
   static func handler(_ process: OpenFilesTests.Process) -> FilesystemServiceHandler {
     FilesystemServiceHandler(
-      process.filesystem, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
+      process.filesystem.parts, process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
   }
 
   private static func header(_ mode: Blocktree_V1_WriteMode) -> Blocktree_V1_WriteHeader {
@@ -121,7 +121,7 @@ struct WrittenAttributesTests {
 
   @Test(
     "In a stream, the last step sets the attributes, with or without data",
-    arguments: [0, 3, Filesystem.writeByteCountMax, Filesystem.writeByteCountMax + 3])
+    arguments: [0, 3, FileWrites.writeByteCountMax, FileWrites.writeByteCountMax + 3])
   func streams(byteCount: Int) async throws {
     try await Self.with { process in
       try await process.filesystem.put("/file", [])

@@ -73,7 +73,7 @@ package final class InProcessDomain: Certifier, Sendable {
   ///   - process: the only member. Its credential must be in the directory.
   ///   - admission: the result of adding that credential.
   package func withCluster(
-    serving path: TreePath, by process: TestPrincipal, _ admission: Filesystem.JoinData, below root: SectorCluster,
+    serving path: TreePath, by process: TestPrincipal, _ admission: JoinData, below root: SectorCluster,
     _ body: (SectorCluster) async throws -> Void
   ) async throws {
     let generation = try await root.generations.allocateGeneration(

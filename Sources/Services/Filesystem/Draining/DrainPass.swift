@@ -29,7 +29,7 @@ struct DrainPass: Sendable {
   /// Contents up to this size share commits.
   private static let batchedContentByteCountMax = 256 << 10
   /// Size of sectors in one commit of a large file, as for an upload.
-  private static let pieceByteCountThreshold = Filesystem.Upload.bufferByteCount
+  private static let pieceByteCountThreshold = Upload.bufferByteCount
 
   let filesystem: Filesystem
   /// The directory that is being taken back.
@@ -68,13 +68,13 @@ struct DrainPass: Sendable {
   private(set) var copiesMissingReadcaps: Set<FileID> = []
 
   init(
-    _ filesystem: Filesystem, of directory: InodeState, generation: Generation, to target: InodeState,
+    _ drains: Drains, of directory: InodeState, generation: Generation, to target: InodeState,
     _ progress: TaskProgress
   ) {
-    self.filesystem = filesystem
+    self.filesystem = drains.core
     self.directory = directory
     self.generation = generation
-    self.staging = DrainStaging(filesystem: filesystem, drainedDirectory: directory.fileID)
+    self.staging = DrainStaging(drains: drains, drainedDirectory: directory.fileID)
     self.stagingDirectory = target
     self.progress = progress
   }
@@ -410,7 +410,7 @@ struct DrainPass: Sendable {
     edit.put(draft)
     let entry = item.entry(of: file)
     // Register the trash first, so that the leader will delete expired items.
-    if entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
+    if entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
     try await edit.insertUnchecked(entry, in: target)
     self.note(file, of: item)
     let size = item.record.content.part.size
@@ -483,7 +483,7 @@ struct DrainPass: Sendable {
         self.changeCount += 1
       }
     } else {
-      if entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
+      if entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
       try await edit.addInodeLink(copy, in: target.fileID)
       try await edit.insertUnchecked(entry, in: target)
     }
@@ -565,7 +565,7 @@ struct DrainPass: Sendable {
       self.sourcesByCopy[copy] = nil
       return false
     }
-    if item.entry.name.isInTrash { try await self.filesystem.trashKeeper.register() }
+    if item.entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
     var edit = try await self.begin(target)
     try await edit.openDirectory(from)
     for entry in try await edit.entries(of: copy, in: from) { try await edit.removeEntry(entry.name, in: from) }

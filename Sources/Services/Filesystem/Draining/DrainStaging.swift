@@ -11,38 +11,22 @@ internal import Trust
 /// Its record can have the drained directory as its parent, although its name stays in the home: see
 /// ``countAsDrainedDirectory(_:)``.
 struct DrainStaging: Sendable {
-  let filesystem: Filesystem
+  let drains: Drains
   /// The directory that is being taken back.
   let drainedDirectory: FileID
 
   static let removalsPerCommitMax = 64
-  private static let prefix = ".drain-"
-  private static let mode: UInt32 = 0o700
-  /// The mode of the staging directory after the first copy has replaced its original. From then on, the copies are
-  /// live.
-  private static let modeWithLiveCopies: UInt32 = 0o1700
 
+  private var filesystem: Filesystem { self.drains.core }
+  private var mark: StagingMark { StagingMark(filesystem: self.filesystem, drainedDirectory: self.drainedDirectory) }
   var caller: CallerIdentity { .principal(self.filesystem.identity.path) }
 
   var stagingDirectoryName: PathComponent {
     get throws(FilesystemError) {
-      do { return try PathComponent("\(Self.prefix)\(self.drainedDirectory.inode)") } catch {
+      do { return try PathComponent("\(StagingMark.prefix)\(self.drainedDirectory.inode)") } catch {
         throw .invalidPath(error)
       }
     }
-  }
-
-  /// Identifies a staging directory: directories that users create have random content ids.
-  private var contentID: [UInt8] {
-    Array(Digest32(sha256: Array("blocktree/drain/\(self.drainedDirectory)".utf8)).bytes.prefix(16))
-  }
-
-  private func isStagingDirectory(_ record: InodeRecord) -> Bool {
-    let rules = record.attributes.part.rules
-    return record.fileID.generation == self.filesystem.sectors.generation
-      && record.content.part.stableContentID == self.contentID
-      && [Self.mode, Self.modeWithLiveCopies].contains(UInt32(rules.mode.rawValue))
-      && rules.owner.parent == self.filesystem.home.path
   }
 
   /// Whether copies have begun to replace their originals. They may have been changed since, so nothing may be copied
@@ -53,7 +37,7 @@ struct DrainStaging: Sendable {
   }
 
   private static func hasLiveCopies(_ record: InodeRecord) -> Bool {
-    UInt32(record.attributes.part.rules.mode.rawValue) == Self.modeWithLiveCopies
+    UInt32(record.attributes.part.rules.mode.rawValue) == StagingMark.modeWithLiveCopies
   }
 
   /// Makes an edit fail if the copies are live, because another process may be working on the same drain.
@@ -68,25 +52,12 @@ struct DrainStaging: Sendable {
   /// Marks the copies as live. Call this in the edit that replaces the first original.
   static func markCopiesLive(_ staging: InodeState, in edit: inout Edit) async throws(FilesystemError) {
     var draft = try await edit.draft(staging.fileID)
-    guard var attributes = draft.currentAttributes, UInt32(attributes.rules.mode.rawValue) == Self.mode else { return }
-    attributes.rules.mode = Mode(truncating: Self.modeWithLiveCopies)
-    attributes.version = draft.version
-    attributes.changed = edit.time
-    attributes.actingFor = nil
-    draft.attributes = attributes
+    guard var attributes = draft.currentAttributes, UInt32(attributes.rules.mode.rawValue) == StagingMark.mode else {
+      return
+    }
+    attributes.rules.mode = Mode(truncating: StagingMark.modeWithLiveCopies)
+    draft.change(attributes, at: edit.time, actingFor: nil)
     edit.put(draft)
-  }
-
-  /// Whether an entry in the home is a staging directory. Only processes of the home may access those.
-  static func isStagingDirectory(_ entry: DirectoryEntry, in filesystem: Filesystem) async throws(FilesystemError)
-    -> Bool
-  {
-    guard entry.type == .directory, entry.name.bytes.starts(with: Self.prefix.utf8),
-      let number = UInt64(String(decoding: entry.name.bytes.dropFirst(Self.prefix.utf8.count), as: UTF8.self)),
-      let record = try await filesystem.newestRecord(entry.fileID)
-    else { return false }
-    let directory = FileID(generation: filesystem.sectors.generation, inode: InodeNumber(number))
-    return DrainStaging(filesystem: filesystem, drainedDirectory: directory).isStagingDirectory(record)
   }
 
   /// The staging directory; nil when it does not exist.
@@ -100,7 +71,7 @@ struct DrainStaging: Sendable {
     guard let entry = found.entry else { return nil }
     let state = try await self.filesystem.state(of: entry)
     guard state.type == .directory, let known = try await self.filesystem.newestVersion(state),
-      self.isStagingDirectory(known.record)
+      self.mark.isStagingDirectory(known.record)
     else {
       throw .alreadyExists
     }
@@ -110,12 +81,12 @@ struct DrainStaging: Sendable {
   /// Finds or creates the staging directory.
   func findOrMake() async throws(FilesystemError) -> InodeState {
     let filesystem = self.filesystem
-    return try await filesystem.retryingWhileNil { () throws(FilesystemError) -> InodeState? in
+    return try await Retry.whileNil { () throws(FilesystemError) -> InodeState? in
       if let found = try await self.find() { return found }
       let file = try await filesystem.numbers.next(in: filesystem.sectors)
       let entry = DirectoryEntry(name: try self.stagingDirectoryName, fileID: file, type: .directory, key: .random())
       let home = filesystem.homeDirectory
-      let (caller, contentID) = (self.caller, self.contentID)
+      let (caller, contentID) = (self.caller, self.mark.contentID)
       let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: filesystem.sectors.sectorSize) {
         edit throws(FilesystemError) in
         edit.caller = caller
@@ -126,10 +97,10 @@ struct DrainStaging: Sendable {
           modified: edit.time)
         (content.directoryFormat, content.directoryCount) = (DirectoryList.format, 0)
         try await edit.createInode(
-          entry, in: home, content: content, mode: Mode(truncating: Self.mode), owner: filesystem.identity.path)
+          entry, in: home, content: content, mode: Mode(truncating: StagingMark.mode), owner: filesystem.identity.path)
         return file
       }
-      try filesystem.drains.notifyWillCommit()
+      try self.drains.queue.notifyWillCommit()
       do throws(FilesystemError) { _ = try await filesystem.commitDirectoryChange(home, request) } catch {
         await filesystem.cleanUpAfterFailedNaming(file, in: home)
         // Another process may have created it meanwhile.
@@ -153,20 +124,13 @@ struct DrainStaging: Sendable {
     try await self.commit(&edit)
   }
 
-  /// The directory that has the first name of an inode. This is its first parent, except for a staging directory.
-  static func directory(naming record: InodeRecord, in filesystem: Filesystem) -> FileID? {
-    guard let parent = record.links.part.parents.first else { return nil }
-    let isStaging: Bool = DrainStaging(filesystem: filesystem, drainedDirectory: parent).isStagingDirectory(record)
-    return isStaging ? filesystem.home.fileID : parent
-  }
-
   /// Commits a change of the copies. Deletes nothing from the trash to make room, because the drain may still fail or
   /// be cancelled.
   ///
   /// - Throws: `contended` after a conflict. Only another process that took over this drain can cause one.
   @discardableResult
   func commit(_ edit: inout Edit) async throws(FilesystemError) -> [FileID: InodeRecord] {
-    try self.filesystem.drains.notifyWillCommit()
+    try self.drains.queue.notifyWillCommit()
     edit.roomRequest = RoomRequest(writer: nil, reach: .nothing)
     guard let records = try await self.filesystem.commit(&edit) else { throw .contended }
     return records
@@ -174,7 +138,7 @@ struct DrainStaging: Sendable {
 
   /// Removes the staging directory and its contents.
   func remove() async throws(FilesystemError) {
-    try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Void? in
+    try await Retry.whileNil { () throws(FilesystemError) -> Void? in
       guard let staging = try await self.find() else { return () }
       try await self.deleteContents(staging)
       let (home, name, caller) = (self.filesystem.homeDirectory, try self.stagingDirectoryName, self.caller)
@@ -188,7 +152,7 @@ struct DrainStaging: Sendable {
         try await edit.removeInodeLink(entry.fileID, from: parent ?? home.fileID)
         return nil
       }
-      try self.filesystem.drains.notifyWillCommit()
+      try self.drains.queue.notifyWillCommit()
       do throws(FilesystemError) {
         _ = try await self.filesystem.commitExclusiveDirectoryChange(home, together: [staging], request)
         return ()
@@ -205,7 +169,7 @@ struct DrainStaging: Sendable {
   func deleteContents(_ directory: InodeState, whileUnused staging: InodeState? = nil) async throws(FilesystemError) {
     var isEmpty = false
     while !isEmpty {
-      isEmpty = try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Bool? in
+      isEmpty = try await Retry.whileNil { () throws(FilesystemError) -> Bool? in
         guard let entries = try await self.filesystem.firstEntries(in: directory, count: Self.removalsPerCommitMax),
           !entries.isEmpty
         else { return true }
@@ -224,34 +188,9 @@ struct DrainStaging: Sendable {
   func unlinkCopies(
     _ entries: [DirectoryEntry], from directory: InodeState, whileUnused staging: InodeState? = nil
   ) async throws(FilesystemError) -> Bool {
-    try self.filesystem.drains.notifyWillCommit()
+    try self.drains.queue.notifyWillCommit()
     var edit = Edit(self.filesystem, caller: self.caller)
     if let staging { try await DrainStaging.requireNoLiveCopies(staging, in: &edit) }
-    return try await self.filesystem.removeNames(entries, from: directory, by: &edit)
-  }
-}
-
-extension Filesystem {
-  /// Removes names on behalf of this process, and each file that has no other name. Removes only one name of each file.
-  ///
-  /// - Returns: false after a conflict, or if a directory is not empty; nothing was done then.
-  func removeNames(
-    _ entries: [DirectoryEntry], from directory: InodeState, by edit: inout Edit
-  ) async throws(FilesystemError) -> Bool {
-    do throws(FilesystemError) {
-      try await edit.openDirectory(directory)
-      var files: Set<FileID> = []
-      // A file with two names needs two commits.
-      for entry in entries where files.insert(entry.fileID).inserted {
-        guard try await edit.entry(entry.name, in: directory)?.fileID == entry.fileID else { continue }
-        if entry.type == .directory { try await edit.requireEmpty(entry) }
-        try await edit.removeEntry(entry.name, in: directory)
-        try await edit.removeInodeLink(entry.fileID, from: directory.fileID)
-      }
-      return try await self.commit(&edit) != nil
-    } catch {
-      guard error.isConflict || error == .notEmpty else { throw error }
-      return false
-    }
+    return try await edit.removeNames(entries, from: directory)
   }
 }

@@ -21,7 +21,9 @@ final class SequentialDrains: Sendable {
 
   func notifyWillCommit() throws(FilesystemError) { try self.willCommit.withLock { $0 }?() }
 
-  func runExclusively<Result>(_ directory: FileID, _ work: () async -> Result) async -> Result {
+  func runExclusively<Result, Failure>(_ directory: FileID, _ work: () async throws(Failure) -> Result)
+    async throws(Failure) -> Result
+  {
     let queue = self.drainQueuesByDirectory.withLock { directories in
       var turns = directories[directory] ?? DrainQueue()
       turns.userCount += 1
@@ -34,6 +36,6 @@ final class SequentialDrains: Sendable {
         if directories[directory]?.userCount == 0 { directories[directory] = nil }
       }
     }
-    return await queue.runExclusively(work)
+    return try await queue.runExclusively(work)
   }
 }

@@ -59,10 +59,7 @@ extension Edit {
     var draft = try await self.draft(file)
     guard var attributes = draft.currentAttributes else { throw .dataLoss(file, .record) }
     change(&attributes)
-    attributes.version = draft.version
-    attributes.changed = self.time
-    attributes.actingFor = Self.actingFor(self.caller, self.filesystem.identity.path)
-    draft.attributes = attributes
+    draft.change(attributes, at: self.time, actingFor: self.actingFor)
     self.put(draft)
   }
 }

@@ -16,7 +16,7 @@ extension Edit {
   ///   - next: the new key. Its epoch must be the next one.
   ///   - isKept: selects the readcaps that get the new key. Others are removed.
   mutating func beginEpoch(
-    of file: FileID, from key: FileKey, to next: FileKey, keeping isKept: (Readcap) -> Bool = { _ in true }
+    of file: FileID, from key: FileKey, to next: FileKey, keeping isKept: (Readcap) -> Bool
   ) async throws(FilesystemError) {
     var draft = try await self.draft(file)
     guard var content = draft.currentContent, var attributes = draft.currentAttributes, !draft.isRemoved else {
@@ -86,7 +86,7 @@ extension Edit {
   ///
   /// - Parameter directory: must be open in this edit.
   mutating func rotateKey(
-    of entry: DirectoryEntry, in directory: InodeState, keeping isKept: (Readcap) -> Bool = { _ in true }
+    of entry: DirectoryEntry, in directory: InodeState, keeping isKept: (Readcap) -> Bool
   ) async throws(FilesystemError) {
     guard let key = entry.key, key.epoch < .max else { throw .limitReached("key epochs") }
     // If another cluster stores one of the entries, the key must be replaced from the directory there.
@@ -139,49 +139,5 @@ extension Edit {
     entry.safeInDirectoryEpoch = epoch
     entry.isMarkedCompromised = false
     try await self.update(entry, in: directory)
-  }
-}
-
-extension Filesystem {
-  /// Seals a new key to the principals of existing readcaps. Leaves out principals whose key-agreement key is unknown.
-  func resealedReadcaps(_ readcaps: [Readcap], of file: FileID, sealing key: FileKey) async -> [Readcap] {
-    var sealed: [Readcap] = []
-    for readcap in readcaps {
-      var recipient: AgreementPublicKey?
-      if readcap.recipientPublicKey.isEmpty {
-        recipient = self.member?.credentials.entry(readcap.principal)?.credential.claims.agreementKey
-        // A gateway has no credential table, and must ask another process.
-        if self.member == nil { recipient = await self.agreementKey(of: readcap.principal) }
-      } else {
-        recipient = try? AgreementPublicKey(x963Representation: readcap.recipientPublicKey)
-      }
-      guard let recipient, Digest32(sha256: recipient.x963Representation) == readcap.recipientKeyID,
-        let new = try? Readcap(
-          sealing: key, of: file, domain: self.identity.domain, to: recipient, at: readcap.principal)
-      else { continue }
-      sealed.append(new)
-    }
-    return sealed
-  }
-
-  /// Finds a directory and its key by id; nil when it was removed, or is not below this process's home.
-  func directory(at directoryID: FileID) async throws(FilesystemError) -> InodeState? {
-    var way: [FileID] = []
-    var next = directoryID
-    while next != self.home.fileID {
-      guard way.count <= TreePath.byteCountMax / 2, let record = try await self.newestRecord(next),
-        let parent = DrainStaging.directory(naming: record, in: self)
-      else { return nil }
-      way.append(next)
-      next = parent
-    }
-    var state = self.homeDirectory
-    for file in way.reversed() {
-      guard let entry = try await self.newestEntries(in: state, where: { $0.fileID == file })?.first else {
-        return nil
-      }
-      state = try await self.state(of: entry)
-    }
-    return state
   }
 }

@@ -13,11 +13,11 @@ extension FilesystemServiceHandler {
   func statWithLease(
     _ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Blocktree_V1_StatResponse {
-    guard let lease = try self.filesystem.beginLeasedRead(request.lease, caller) else {
+    guard let lease = try self.parts.leases.beginLeasedRead(request.lease, caller) else {
       let info = try await self.stat(request, caller)
       return .with { $0.info = info.message }
     }
-    let (info, grant) = try await self.filesystem.stat(
+    let (info, grant) = try await self.parts.leases.stat(
       FileReference(request), lease: lease, leasesFileItself: request.lease.ofDirectoryItself, for: caller)
     return .with {
       if let info { $0.info = info.message }
@@ -42,7 +42,7 @@ extension FilesystemServiceHandler {
     guard let member = self.filesystem.member else {
       return try await response.write(.with { $0.renewal = first.renewal })
     }
-    let rules = try await self.filesystem.rulesAboveLeases(for: caller)
+    let rules = try await self.parts.leases.rulesAboveLeases(for: caller)
     let stream: LeaseStream
     do throws(SectorError) { stream = try await member.openLeaseStream(for: holder, of: principal) } catch {
       throw FilesystemError.sector(error)
@@ -61,7 +61,7 @@ extension FilesystemServiceHandler {
           if renewalCount.isMultiple(of: Self.renewalsPerPathCheck) {
             try await self.redirectUnlessServing(first.path, context)
           }
-          guard try await self.filesystem.rulesAboveLeases(for: self.caller(context)) == rules else { break }
+          guard try await self.parts.leases.rulesAboveLeases(for: self.caller(context)) == rules else { break }
           do throws(SectorError) { try await member.renewLeases(over: stream, renewal: renewal) } catch {
             throw FilesystemError.sector(error)
           }
@@ -97,7 +97,7 @@ extension FilesystemServiceHandler {
 
   private func redirectUnlessServing(_ directory: String, _ context: ServerContext) async throws(FilesystemError) {
     _ = try await self.performCall(directory, context) { path, caller async throws(FilesystemError) in
-      try await self.filesystem.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
+      try await self.parts.listings.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
     }
   }
 

@@ -115,7 +115,7 @@ final class OpenFile: Sendable {
   private let slot: SharedLimit.Reservation
 
   init(
-    _ opening: OpenInode, _ found: Filesystem.FoundFile, of caller: OpenFileCaller, owner: ActorAddress?, now: Instant
+    _ opening: OpenInode, _ found: FoundFile, of caller: OpenFileCaller, owner: ActorAddress?, now: Instant
   ) {
     self.fileID = opening.fileID
     self.opening = opening

@@ -21,7 +21,7 @@ enum OpenFileActorMessage: Sendable {
 
 /// A change to the content of an open file.
 struct OpenFileWrite: Sendable {
-  let change: Filesystem.ContentChange
+  let change: ContentChange
   let request: OperationContext
   /// The operation that must be the last change through this opening; nil for any.
   let precedingOperation: OperationID?
@@ -40,7 +40,7 @@ struct OpenFileLockRequest: Sendable {
 /// released during a write that relies on it.
 struct OpenFileActor: AsyncActorBehaviour {
   let file: OpenFile
-  let filesystem: Filesystem
+  let parts: FilesystemParts
   let now: @Sendable () -> ContinuousClock.Instant
 
   mutating func receive(_ message: OpenFileActorMessage, in context: ActorContext<OpenFileActorMessage>) async {
@@ -90,9 +90,9 @@ struct OpenFileActor: AsyncActorBehaviour {
     await self.releaseUnconfirmedLocks()
     let lock = try self.file.heldLock(at: self.now())
     do throws(FilesystemError) {
-      let info = try await self.filesystem.retryingWhileBusy { () async throws(FilesystemError) in
-        try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
-          try await self.filesystem.changeContent(self.file, write.change, under: lock, write.request)
+      let info = try await Retry.whileBusy { () async throws(FilesystemError) in
+        try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
+          try await self.parts.writes.changeContent(self.file, write.change, under: lock, write.request)
         }
       }
       self.file.writes.changed(by: write.request.operation)
@@ -111,7 +111,9 @@ struct OpenFileActor: AsyncActorBehaviour {
         throw .permissionDenied
       }
       // Locks that were revoked because the caller lost its permissions must not come back.
-      if lock.formerHolder != nil, try await self.filesystem.callerLostAllAccess(self.file) { throw .permissionDenied }
+      if lock.formerHolder != nil, try await self.parts.handles.callerLostAllAccess(self.file) {
+        throw .permissionDenied
+      }
       _ = try self.file.heldLock(at: self.now())
     } else {
       let (isLoss, former) = self.file.releaseLostLocks(of: lock.range, at: self.now())
@@ -126,8 +128,8 @@ struct OpenFileActor: AsyncActorBehaviour {
       holder: holder, kind: lock.kind, range: lock.range, owner: self.file.principal, queues: lock.queues,
       former: lock.formerHolder)
     do throws(FilesystemError) {
-      let answer = try await self.filesystem.retryingWhileBusy { () async throws(FilesystemError) in
-        try await self.filesystem.changeLock(request, on: self.file.fileID)
+      let answer = try await Retry.whileBusy { () async throws(FilesystemError) in
+        try await self.parts.handles.changeLock(request, on: self.file.fileID)
       }
       // The leader runs an earlier release that cannot transfer locks. Another client may have had the lock meanwhile.
       if lock.formerHolder != nil, !answer.tookOver {
@@ -164,7 +166,7 @@ struct OpenFileActor: AsyncActorBehaviour {
   }
 
   private func release(_ holder: LockHolder) async {
-    await self.filesystem.release(holder, on: self.file)
+    await self.parts.handles.release(holder, on: self.file)
   }
 
   private func releaseLocksAndHandle() async {
@@ -173,41 +175,11 @@ struct OpenFileActor: AsyncActorBehaviour {
     if closing != .revoked, let keeping = self.file.renewableLocks(at: self.now()) {
       await self.release(keeping.holder)
     }
-    await self.filesystem.releaseHandle(of: self.file)
+    await self.parts.handles.releaseHandle(of: self.file)
   }
 }
 
 extension OpenFileLockRequest {
   /// Whether the range is the byte of flock(2), which every opening may lock in both ways, as on a disk.
   fileprivate var isFlock: Bool { self.range.lowerBound == 1 << 63 && self.range.upperBound == 1 << 63 + 1 }
-}
-
-extension Filesystem {
-  /// Releases all locks of a holder. If this fails, they end with their lease.
-  func release(_ holder: LockHolder, on file: OpenFile) async {
-    let request = LockRequest(holder: holder, kind: nil, range: 0..<UInt64.max, owner: file.principal)
-    _ = try? await self.changeLock(request, on: file.fileID)
-  }
-
-  func changeLock(_ request: LockRequest, on file: FileID) async throws(FilesystemError) -> SuccessfulLockChange {
-    let volume = try await self.volumes.volume(of: file)
-    do { return try await volume.changeLock(request, on: file) } catch {
-      guard try await self.volumes.isCausedByRemoval(error, of: file, in: volume) else {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
-      }
-      guard request.kind == nil else { throw .sector(.notFound(file)) }
-      // Releasing succeeds, as in this process's own cluster. The stored locks end with their lease.
-      return SuccessfulLockChange(token: 0, lease: .zero, tookOver: false)
-    }
-  }
-
-  /// The lock that conflicts with a request; nil when none does, or the file was removed.
-  func conflictingLock(against request: LockRequest, on file: FileID) async throws(FilesystemError) -> ConflictingLock?
-  {
-    let volume = try await self.volumes.volume(of: file)
-    do { return try await volume.conflictingLock(against: request, on: file) } catch {
-      if try await self.volumes.isCausedByRemoval(error, of: file, in: volume) { return nil }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
-  }
 }

@@ -165,7 +165,7 @@ extension OpenFiles {
         file.close(.revoked)
         continue
       }
-      if record.content.part.keyEpoch != file.inode.key?.epoch { _ = try? await self.filesystem.newestVersion(file) }
+      if record.content.part.keyEpoch != file.inode.key?.epoch { _ = try? await self.parts.handles.newestVersion(file) }
     }
   }
 

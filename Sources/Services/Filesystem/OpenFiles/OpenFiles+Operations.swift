@@ -43,7 +43,7 @@ extension OpenFiles {
   }
 
   package func stat(_ address: String, for caller: CallerIdentity) async throws(FilesystemError) -> FileInfo {
-    let (inode, known) = try await self.filesystem.newestVersion(self.findOpenFile(address, for: caller).file)
+    let (inode, known) = try await self.parts.handles.newestVersion(self.findOpenFile(address, for: caller).file)
     return self.filesystem.info(of: known.record, key: inode.key)
   }
 
@@ -52,16 +52,16 @@ extension OpenFiles {
   /// - Parameter version: the oldest acceptable version, which is faster; nil for the newest.
   package func reader(
     _ address: String, since version: Version? = nil, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> Filesystem.FileReader {
+  ) async throws(FilesystemError) -> FileReader {
     let file = try self.findOpenFile(address, for: caller).file
     guard file.permitted.contains(.read) else { throw .permissionDenied }
-    return try await self.filesystem.openForReading(file, since: version)
+    return try await self.parts.reads.openForReading(file, since: version)
   }
 
   /// Writes bytes to an open file in one atomic step. The data is durable when this returns.
   ///
   /// - Parameters:
-  ///   - data: at most `Filesystem.openFileWriteByteCountMax` bytes.
+  ///   - data: at most `FileWrites.openFileWriteByteCountMax` bytes.
   ///   - offset: nil to append.
   ///   - attributes: attributes to set in the same step. The caller needs permission for that now. If it is missing,
   ///     nothing is written.
@@ -82,8 +82,8 @@ extension OpenFiles {
     defer { file.writes.end(operation) }
     var sealed: FileContentIO.PresealedSectors?
     if let former, file.writes.isUnderWay(former, before: operation) {
-      if data.count <= Filesystem.openFileWriteByteCountMax {
-        sealed = await self.filesystem.presealWrite(data, at: offset, of: file)
+      if data.count <= FileWrites.openFileWriteByteCountMax {
+        sealed = await self.parts.handles.presealWrite(data, at: offset, of: file)
       }
       await file.writes.wait(for: former, before: operation)
     }
@@ -110,7 +110,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     if size == 0 {
       let file = try self.findOpenFile(address, for: request.caller).file
-      try await self.filesystem.versions.keepBeforeTruncating(file, request)
+      try await self.parts.versions.keepBeforeTruncating(file, request)
     }
     return try await self.changeContent(address, .truncate(to: size), request)
   }
@@ -128,14 +128,14 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.setAttributes(of: file, change, request.about(file))
+      try await self.parts.attributes.setAttributes(of: file, change, request.about(file.fileID))
     }
   }
 
   package func extendedAttributes(
     of address: String, for caller: CallerIdentity
   ) async throws(FilesystemError) -> ExtendedAttributes {
-    try await self.filesystem.extendedAttributes(of: self.findOpenFile(address, for: caller).file)
+    try await self.parts.attributes.extendedAttributes(of: self.findOpenFile(address, for: caller).file)
   }
 
   package func changeExtendedAttribute(
@@ -143,15 +143,15 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.changeExtendedAttribute(name, of: file, change, request.about(file))
+      try await self.parts.attributes.changeExtendedAttribute(name, of: file, change, request.about(file.fileID))
     }
   }
 
   private func changeContent(
-    _ address: String, _ change: Filesystem.ContentChange, after former: OperationID? = nil, _ request: OperationContext
+    _ address: String, _ change: ContentChange, after former: OperationID? = nil, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     let entry = try self.findOpenFile(address, for: request.caller)
-    let write = OpenFileWrite(change: change, request: request.about(entry.file), precedingOperation: former)
+    let write = OpenFileWrite(change: change, request: request.about(entry.file.fileID), precedingOperation: former)
     return try await Self.ask(entry.actor, write, as: OpenFileActorMessage.write)
   }
 
@@ -181,7 +181,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> Locked {
     let pauses = RetryPauses.whileLocked(timeout: min(patience, OpenFileLimits.lockWaitMax))
     var isFirst = true
-    return try await Filesystem.waitingForLocks(with: pauses, now: self.now) { () async throws(FilesystemError) in
+    return try await Retry.waitingForLocks(with: pauses, now: self.now) { () async throws(FilesystemError) in
       // The caller may have gone while this waits, so only the first round extends the lease.
       let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
       isFirst = false
@@ -203,10 +203,9 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> ConflictingLock? {
     let file = try self.findOpenFile(address, for: caller).file
     let request = LockRequest(holder: file.holder, kind: kind, range: range, owner: file.principal)
-    let filesystem = self.filesystem
     return try await WriteForwardingVolume.withLeaderForwarding {
       () async throws(FilesystemError) -> ConflictingLock? in
-      try await filesystem.conflictingLock(against: request, on: file.fileID)
+      try await self.parts.handles.conflictingLock(against: request, on: file.fileID)
     }
   }
 

@@ -60,7 +60,8 @@ package final class OpenFiles: Sendable {
     case credentials
   }
 
-  let filesystem: Filesystem
+  let parts: FilesystemParts
+  var filesystem: Filesystem { self.parts.core }
   let runtime: ActorRuntime
   let findEndedActors: EndedActorsQuery
   let isCredentialRemoved: CredentialRemovalCheck
@@ -77,11 +78,11 @@ package final class OpenFiles: Sendable {
 
   /// - Parameter now: the present time on a clock that never goes back.
   package init(
-    _ filesystem: Filesystem, in runtime: ActorRuntime, findEnded: @escaping EndedActorsQuery = { _, _ in nil },
+    _ parts: FilesystemParts, in runtime: ActorRuntime, findEnded: @escaping EndedActorsQuery = { _, _ in nil },
     isRemoved: @escaping CredentialRemovalCheck = { _ in false },
     now: @escaping @Sendable () -> Instant = { .now }
   ) {
-    self.filesystem = filesystem
+    self.parts = parts
     self.runtime = runtime
     self.findEndedActors = findEnded
     self.isCredentialRemoved = isRemoved
@@ -161,10 +162,10 @@ package final class OpenFiles: Sendable {
       held.open, held.found,
       of: OpenFileCaller(identity: caller, principal: principal, credential: credential, slot: place),
       owner: owner, now: asked)
-    let (filesystem, now) = (self.filesystem, self.now)
+    let (parts, now) = (self.parts, self.now)
     let actor: ActorRef<OpenFileActorMessage>
     do {
-      actor = try self.runtime.spawn(Self.options) { _ in OpenFileActor(file: file, filesystem: filesystem, now: now) }
+      actor = try self.runtime.spawn(Self.options) { _ in OpenFileActor(file: file, parts: parts, now: now) }
     } catch {
       await self.releaseHandle(of: held.open)
       throw .sector(.notServing)
@@ -186,13 +187,13 @@ package final class OpenFiles: Sendable {
 
   /// Nil while the last proof is recent enough.
   func newProofIfDue(of file: OpenFile) -> [UInt8]? {
-    file.beginProofRenewal(at: self.filesystem.now()) ? self.filesystem.makeProof(of: file) : nil
+    file.beginProofRenewal(at: self.filesystem.now()) ? self.parts.handles.makeProof(of: file) : nil
   }
 
   /// A file whose cluster knows that it is open.
   private struct ClusterRegisteredFile {
     let open: OpenInode
-    let found: Filesystem.FoundFile
+    let found: FoundFile
     var wasMade = false
   }
 
@@ -204,7 +205,7 @@ package final class OpenFiles: Sendable {
     var context = OperationContext(caller: caller, operation: creation.operation)
     (context.leaseHolder, context.fingerprint) = (creation.leaseHolder, creation.fingerprint)
     let request = context
-    return try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
+    return try await Retry.whileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }
       if !creation.isExclusive {
         do throws(FilesystemError) { return try await self.findExistingFile(path, writes: writes, for: caller) } catch {
@@ -226,10 +227,12 @@ package final class OpenFiles: Sendable {
     for caller: CallerIdentity
   ) async throws(FilesystemError) -> ClusterRegisteredFile? {
     guard creation == nil, let known = path.fileReference.fileByID, known.name == nil,
-      let proof = self.filesystem.checkProof(proof, of: known.file, for: caller),
+      let proof = self.parts.handles.checkProof(proof, of: known.file, for: caller),
       proof.permitted.contains(writes ? .write : .read)
     else { return nil }
-    do throws(FilesystemError) { return try await self.registerHandle(self.filesystem.file(reopenedBy: proof)) } catch {
+    do throws(FilesystemError) {
+      return try await self.registerHandle(self.parts.handles.file(reopenedBy: proof))
+    } catch {
       switch error {
       // The proof does not help. The caller then opens the file by its path, which may lead to another cluster.
       case .notFound, .noKey, .permissionDenied, .redirected, .sector(.unreachable): return nil
@@ -242,7 +245,7 @@ package final class OpenFiles: Sendable {
     _ path: some FileReferenceConvertible, writes: Bool, for caller: CallerIdentity
   ) async throws(FilesystemError) -> ClusterRegisteredFile {
     try await self.filesystem.retryingPathLookup { () throws(FilesystemError) -> ClusterRegisteredFile? in
-      let found = try await self.filesystem.file(path, for: caller)
+      let found = try await self.parts.handles.file(path, for: caller)
       guard found.permitted.contains(writes ? .write : .read) else { throw .permissionDenied }
       return try await self.registerHandle(found)
     }
@@ -266,7 +269,7 @@ package final class OpenFiles: Sendable {
     by request: OperationContext
   ) async throws(FilesystemError) -> ClusterRegisteredFile? {
     let principal = try request.writingPrincipal()
-    let found = try await self.filesystem.file(path, for: request.caller)
+    let found = try await self.parts.handles.file(path, for: request.caller)
     guard found.inode.fileID == made else {
       if creation.isExclusive { throw .alreadyExists }
       return nil
@@ -276,19 +279,19 @@ package final class OpenFiles: Sendable {
     let isOwn = found.info.rules.owner == principal
     let permitted: Permission = isOwn ? [.read, .write] : found.permitted
     guard permitted.contains(.write) else { throw .permissionDenied }
-    let own = Filesystem.FoundFile(path: found.path, inode: found.inode, info: found.info, permitted: permitted)
+    let own = FoundFile(path: found.path, inode: found.inode, info: found.info, permitted: permitted)
     guard var held = try await self.registerHandle(own) else { return nil }
     held.wasMade = true
     return held
   }
 
   /// Nil when the file was deleted before its cluster knew that it is open, and possibly replaced.
-  private func registerHandle(_ found: Filesystem.FoundFile) async throws(FilesystemError) -> ClusterRegisteredFile? {
+  private func registerHandle(_ found: FoundFile) async throws(FilesystemError) -> ClusterRegisteredFile? {
     let file = found.inode.fileID
     let open = OpenInode(file, opening: .random())
     let filesystem = self.filesystem
     let isKept = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await filesystem.keepOpenUnlessRemoved(open)
+      try await self.parts.handles.keepOpenUnlessRemoved(open)
     }
     guard isKept else { return nil }
     if try await filesystem.newestRecord(file) != nil { return ClusterRegisteredFile(open: open, found: found) }
@@ -305,22 +308,22 @@ package final class OpenFiles: Sendable {
     var isKnown = true
     let madeEarlier: FileID
     do throws(FilesystemError) {
-      let (info, inode) = try await self.filesystem.makeFileAfterPreparing(
+      let (info, inode) = try await self.parts.uploads.makeFileAfterPreparing(
         path, mode: creation.mode, unix: creation.unix, takesName: creation.isExclusive, request
       ) { file throws(FilesystemError) in
         let open = OpenInode(file, opening: .random())
         held = open
-        do throws(FilesystemError) { try await self.filesystem.keepOpen([open], in: file.generation) } catch {
+        do throws(FilesystemError) { try await self.parts.handles.keepOpen([open], in: file.generation) } catch {
           // Another cluster accepts only openings of existing files. Register this one after the file is created.
           guard case .permissionDenied = error else { throw error }
           isKnown = false
         }
       }
       if !isKnown, let open = held, info.fileID == open.fileID {
-        isKnown = try await self.filesystem.keepOpenUnlessRemoved(open)
+        isKnown = try await self.parts.handles.keepOpenUnlessRemoved(open)
       }
       if isKnown, let open = held, info.fileID == open.fileID {
-        let found = Filesystem.FoundFile(
+        let found = FoundFile(
           path: path.fileReference.path, inode: inode, info: info, permitted: [.read, .write])
         return ClusterRegisteredFile(open: open, found: found, wasMade: true)
       }
@@ -335,7 +338,7 @@ package final class OpenFiles: Sendable {
   }
 
   private func releaseHandle(of open: OpenInode) async {
-    await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.filesystem.releaseHandle(of: open) }
+    await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.parts.handles.releaseHandle(of: open) }
   }
 
   /// The owner must already exist. So an open file cannot own itself, even indirectly, which would keep it open

@@ -27,7 +27,7 @@ extension AttributeChange {
   }
 }
 
-extension Filesystem.ContentChange {
+extension ContentChange {
   private var requestedAttributes: AttributeChange? {
     if case .write(_, _, let attributes, _) = self { attributes } else { nil }
   }

@@ -64,7 +64,7 @@ struct EvictionSearch: Sendable {
       let item = OldestTrashItems.Item(entry: entry, directory: directory, removalTime: name.removalTimeMilliseconds)
       if owner == self.writer { self.ownItems.add(item) } else { self.otherItems.add(item) }
     } else if entry.type == .directory, !self.roots.contains(entry.fileID),
-      try await !DrainStaging.isStagingDirectory(entry, in: self.filesystem)
+      try await !StagingMark.isStagingDirectory(entry, in: self.filesystem)
     {
       try await self.visit(try await self.filesystem.state(of: entry), depth: depth + 1)
     }

@@ -10,7 +10,8 @@ internal import Trust
 /// It plans for the whole write, but deletes only as much as the refused commit needs. So a client that announces a
 /// large upload and then stops displaces items only in proportion to the data that it has sent.
 struct RoomMaker: Sendable {
-  let filesystem: Filesystem
+  let keeper: TrashKeeper
+  var filesystem: Filesystem { self.keeper.filesystem }
   let member: SectorCluster
   /// The time for finding items, and again for examining them. A client is waiting meanwhile.
   var timeout: Duration = .seconds(10)
@@ -30,12 +31,12 @@ struct RoomMaker: Sendable {
     switch error {
     case .sector(.quotaExceeded(let exceeded)): quota = exceeded
     case .diskFull, .sector(.diskFull):
-      self.filesystem.fullDisk.noteRefusalsHandled(of: self.member)
+      self.keeper.state.fullDisk.noteRefusalsHandled(of: self.member)
       guard self.member.isLeading else { return false }
       quota = nil
     default: return false
     }
-    guard request.reach != .nothing, self.filesystem.trashKeeper.record != nil else { return false }
+    guard request.reach != .nothing, self.keeper.record != nil else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
     let hasRoom: Bool? = await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
       try? await self.makeRoom(for: commit, request, exceeding: quota)
@@ -45,13 +46,13 @@ struct RoomMaker: Sendable {
 
   /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
   func makeRoomForUnknownWriters() async {
-    let monitor = self.filesystem.fullDisk
+    let monitor = self.keeper.state.fullDisk
     guard monitor.hasUnhandledRefusals(of: self.member) else { return }
     // A refusal may still be on its way to a writer in this process.
     try? await Task.sleep(for: .seconds(1))
     guard monitor.hasUnhandledRefusals(of: self.member) else { return }
     defer { monitor.noteRefusalsHandled(of: self.member) }
-    let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Filesystem.Upload.bufferByteCount))
+    let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Upload.bufferByteCount))
     _ = try? await self.evict(for: demand, of: demand, RoomRequest(writer: nil, reach: .allItems), exceeding: nil)
   }
 
@@ -103,7 +104,7 @@ struct RoomMaker: Sendable {
   private func evict(
     for demand: SpaceDemand, of whole: SpaceDemand, _ request: RoomRequest, exceeding quota: ExceededQuota?
   ) async throws(FilesystemError) -> Bool {
-    let searches = self.filesystem.roomSearches
+    let searches = self.keeper.state.roomSearches
     let space: Shortage.Space = quota.map { .quota($0.scope) } ?? .disk
     guard !Task.isCancelled, self.member.freeze == .open, await searches.lock(space) else { return false }
     defer { searches.unlock(space) }
@@ -121,8 +122,8 @@ struct RoomMaker: Sendable {
     let fits: Bool? = try? await self.perform(steps, until: demand, deletedCount: &itemCount)
     if itemCount > 0 {
       let deletion = EarlyDeletion(itemCount: itemCount, limit: quota?.path, writer: request.writer)
-      await self.filesystem.earlyDeletions.add(deletion, in: self.filesystem)
-      await self.filesystem.trashKeeper.requestScan()
+      await self.keeper.state.earlyDeletions.add(deletion, in: self.filesystem)
+      await self.keeper.requestScan()
     }
     return fits ?? false
   }
@@ -142,7 +143,7 @@ struct RoomMaker: Sendable {
       if shortage.missing[.disk] != nil { unconfirmed += min(step.freed[.disk] ?? 0, Self.unconfirmedByteCountMax) }
       shortage.subtract(step.freed)
       if unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
-        await self.filesystem.fullDisk.confirmFreedSpace(of: self.member, usedBefore: usedBefore)
+        await self.keeper.state.fullDisk.confirmFreedSpace(of: self.member, usedBefore: usedBefore)
         (usedBefore, unconfirmed) = (self.member.status().usedBytes, 0)
       }
     }
@@ -153,7 +154,7 @@ struct RoomMaker: Sendable {
   private func canReduce(_ shortage: Shortage) -> Bool {
     if self.member.isLeading, self.member.assumesAllFilesOpen { return false }
     return shortage.missing[.disk] == nil
-      || self.member.isLeading && self.filesystem.fullDisk.canFreeSpace(of: self.member)
+      || self.member.isLeading && self.keeper.state.fullDisk.canFreeSpace(of: self.member)
   }
 
   private func shortage(for demand: SpaceDemand) async throws(FilesystemError) -> Shortage {

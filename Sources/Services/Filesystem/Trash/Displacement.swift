@@ -28,7 +28,8 @@ final class Displacement: Sendable {
   /// A version's time may be this many milliseconds ahead, so that it follows one from a process with a faster clock.
   private static let clockDifferenceMax: Int64 = 60_000
 
-  private let filesystem: Filesystem
+  private let trash: Trash
+  private var filesystem: Filesystem { self.trash.filesystem }
   private let retention: Retention
   private let request: OperationContext
   /// How long to keep the file; nil to delete it. An error matters only for a file that is worth keeping.
@@ -36,17 +37,17 @@ final class Displacement: Sendable {
   private let state: Mutex<State> = Mutex(State())
 
   init(
-    _ filesystem: Filesystem, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
+    _ trash: Trash, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
     _ request: OperationContext
   ) {
-    self.filesystem = filesystem
+    self.trash = trash
     self.retention = retention
     self.keptSeconds = keptSeconds
     self.request = request
   }
 
-  convenience init(keepingNothing filesystem: Filesystem, _ request: OperationContext) {
-    self.init(filesystem, Retention(.rename, .nothing, request), keptSeconds: .success(nil), request)
+  convenience init(keepingNothing trash: Trash, _ request: OperationContext) {
+    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), request)
   }
 
   /// Whether a directory goes to the trash with its contents.
@@ -74,7 +75,7 @@ final class Displacement: Sendable {
     let state = self.state.withLock { $0 }
     await state.copy?.deleteUnlessNamed()
     let record = try result.get()
-    if state.newItem != nil || state.hasDeletedVersions { await self.filesystem.trashKeeper.requestScan() }
+    if state.newItem != nil || state.hasDeletedVersions { await self.trash.keeper.requestScan() }
     return record
   }
 
@@ -86,7 +87,7 @@ final class Displacement: Sendable {
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
         let copy = try await TrashCopy.make(
-          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead, self.filesystem, self.request)
+          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead, self.trash, self.request)
         self.state.withLock { $0.copy = copy }
       } catch {
         result = .failure(error)
@@ -117,7 +118,7 @@ final class Displacement: Sendable {
 
   /// Renames versions along with their file, unless an earlier attempt had no room for them.
   func move(
-    _ history: inout FileHistory, of file: AttributesPart, _ rename: Filesystem.Rename, _ edit: inout Edit
+    _ history: inout FileHistory, of file: AttributesPart, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) {
     try await history.follow(rename, of: file, hasRoom: self.state.withLock { $0.mayMoveVersions }, &edit)
     if history.versions.isEmpty { return }
@@ -128,7 +129,7 @@ final class Displacement: Sendable {
   /// Removes a name. The caller must have checked the permissions.
   func remove(_ entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError) {
     if !self.request.deletesVersions,
-      let saved = try await self.filesystem.recentRenames.successor(
+      let saved = try await self.trash.recentRenames.successor(
         ofRemoved: entry, in: directory, isForMount: self.retention.isForMount, &edit)
     {
       var history = try await FileHistory(of: saved, in: directory, &edit)
@@ -144,7 +145,7 @@ final class Displacement: Sendable {
     forNew file: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) -> [FileHistory.Item] {
     guard file.type == .file,
-      let backup = try await self.filesystem.recentRenames.backup(of: file.name, in: directory, &edit),
+      let backup = try await self.trash.recentRenames.backup(of: file.name, in: directory, &edit),
       self.state.withLock({ $0.mayMoveVersions })
     else { return [] }
     let (former, next) = (try await edit.attributes(of: backup.fileID), try await edit.attributes(of: file.fileID))
@@ -256,7 +257,7 @@ final class Displacement: Sendable {
     in directory: InodeState, _ retention: Retention, _ edit: inout Edit
   ) async throws(FilesystemError) -> Plan? {
     let draft = try await edit.draft(entry.fileID)
-    let file = self.filesystem.trash.describe(draft, newestVersion: history.versions.last?.name)
+    let file = self.trash.describe(draft, newestVersion: history.versions.last?.name)
     let (fate, state) = (retention.fate(of: file), self.state.withLock { $0 })
     guard fate != .delete, state.mayKeepFile, let seconds = try self.keptSeconds.get() else { return nil }
     let name = self.newName(kind, of: original, for: seconds, after: history.versions)
@@ -268,7 +269,7 @@ final class Displacement: Sendable {
     }
     // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
     if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
-      try await self.filesystem.trashKeeper.register()
+      try await self.trash.keeper.register()
     }
     self.state.withLock { $0.hasKeptFile = true }
     if self.retention.mayDeleteInstead, draft.currentAttributes?.rules.owner == edit.caller.path {
@@ -293,7 +294,7 @@ final class Displacement: Sendable {
   private func newName(
     _ kind: TrashName.Kind, of original: PathComponent, for seconds: UInt32, after versions: [FileHistory.Item]
   ) -> TrashName {
-    let now = self.filesystem.trashKeeper.timestamp
+    let now = self.trash.keeper.timestamp
     let previous = versions.map(\.name.removalTimeMilliseconds).last { $0 - Self.clockDifferenceMax < now }
     return TrashName(
       original, removed: max(now, (previous ?? 0) + 1), keptSeconds: seconds, mark: .random(in: kind.numbers))

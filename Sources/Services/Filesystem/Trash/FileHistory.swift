@@ -108,7 +108,7 @@ struct FileHistory: Sendable {
   ///   - file: the file's attributes before the rename.
   ///   - hasRoom: false to leave all versions behind.
   mutating func follow(
-    _ rename: Filesystem.Rename, of file: AttributesPart, hasRoom: Bool = true, _ edit: inout Edit
+    _ rename: Rename, of file: AttributesPart, hasRoom: Bool = true, _ edit: inout Edit
   ) async throws(FilesystemError) {
     var staying = self
     let versions = self.versions
@@ -126,7 +126,7 @@ struct FileHistory: Sendable {
 
   /// Moves one version; nil if it cannot follow.
   private static func move(
-    _ version: Item, _ rename: Filesystem.Rename, room: inout Int, _ edit: inout Edit
+    _ version: Item, _ rename: Rename, room: inout Int, _ edit: inout Edit
   ) async throws(FilesystemError) -> Item? {
     let (name, file) = (version.name.renamed(to: rename.toName), version.entry.fileID)
     let staysInDirectory = rename.from.fileID == rename.to.fileID

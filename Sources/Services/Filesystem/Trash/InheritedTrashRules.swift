@@ -34,7 +34,7 @@ struct InheritedTrashRules: Sendable {
   /// Updates the copy in one directory. Leaves failures to ``run()``.
   func update(_ directory: TreePath) async {
     guard self.filesystem.home.path.isAncestor(of: directory) else { return }
-    try? await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Void? in
+    try? await Retry.onConflict { () throws(FilesystemError) -> Void? in
       try await self.attemptUpdate(directory) ? () : nil
     }
   }

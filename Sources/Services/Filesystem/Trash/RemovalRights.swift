@@ -19,8 +19,8 @@ struct RemovalRights: Sendable {
     guard let record = try await self.filesystem.newestVersion(parent)?.record else {
       throw .keyOutdated(parent.fileID)
     }
-    let (rules, isReached) = (record.attributes.part.rules, place.mayPassAllParents)
-    guard (isReached ? rules : rules.belowClosedDirectory).permits([.write, .execute], caller: caller),
+    let (rules, access) = (record.attributes.part.rules, place.access)
+    guard access.permits([.write, .execute], by: rules, for: caller),
       let entry = found.entry, try await self.mayRemove(entry, in: record, caller)
     else { throw .permissionDenied }
     var directories = [found.state]
@@ -38,7 +38,7 @@ struct RemovalRights: Sendable {
         if !isCounted { count += 1 }
         isCounted = true
         guard count <= Self.directoriesPerTrashedTreeMax else { throw .notEmptyForTrash("SIZE") }
-        guard try await self.mayRemove(entries, in: record, caller, isReached: isReached) else {
+        guard try await self.mayRemove(entries, in: record, caller, access: access) else {
           throw .notEmptyForTrash("PERMISSION")
         }
         for child in entries where child.type == .directory {
@@ -54,10 +54,10 @@ struct RemovalRights: Sendable {
 
   /// Whether a caller may list a directory and remove all of its entries.
   private func mayRemove(
-    _ entries: [DirectoryEntry], in directory: InodeRecord, _ caller: CallerIdentity, isReached: Bool
+    _ entries: [DirectoryEntry], in directory: InodeRecord, _ caller: CallerIdentity, access: Access
   ) async throws(FilesystemError) -> Bool {
     let rules = directory.attributes.part.rules
-    guard (isReached ? rules : rules.belowClosedDirectory).permits([.read, .write, .execute], caller: caller) else {
+    guard access.permits([.read, .write, .execute], by: rules, for: caller) else {
       return false
     }
     for entry in entries where try await !self.mayRemove(entry, in: directory, caller) { return false }

@@ -10,7 +10,7 @@ enum Restoration {
   /// - Parameter item: gets a mark if a principal loses its key.
   /// - Returns: whether the item counts as a version, not as a removed file.
   static func prepare(
-    _ item: inout DirectoryEntry, at place: ResolvedPath, _ rename: Filesystem.Rename, _ edit: inout Edit
+    _ item: inout DirectoryEntry, at place: ResolvedPath, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
     guard item.type == .file, let name = TrashName(item.name) else { return false }
     var standing = try await TrashStanding.requireAccess(to: item, at: place, in: rename.from, &edit)

@@ -10,6 +10,8 @@ internal import Trust
 /// and the trash moves together with its directory.
 struct Trash: Sendable {
   let filesystem: Filesystem
+  let keeper: TrashKeeper
+  let recentRenames: RecentRenames
 
   // MARK: Rules
 
@@ -69,13 +71,13 @@ struct Trash: Sendable {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
-        if seconds > 0, isMember { try? await self.filesystem.trashKeeper.register() }
-        if seconds > 0, actsForMembers { await self.filesystem.trashKeeper.reportChange() }
+        if seconds > 0, isMember { try? await self.keeper.register() }
+        if seconds > 0, actsForMembers { await self.keeper.reportChange() }
       } catch {
         keptSeconds = .failure(error)
       }
     }
-    return Displacement(self.filesystem, retention, keptSeconds: keptSeconds, request)
+    return Displacement(self, retention, keptSeconds: keptSeconds, request)
   }
 
   /// The properties of a file that ``Retention`` needs.
@@ -87,14 +89,8 @@ struct Trash: Sendable {
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
       mayBeOpen: draft.old != nil && self.filesystem.member?.mayBeOpen(draft.fileID) ?? true,
       newestVersionAge: newestVersion.map {
-        (self.filesystem.trashKeeper.timestamp - $0.removalTimeMilliseconds) / 1_000
+        (self.keeper.timestamp - $0.removalTimeMilliseconds) / 1_000
       })
-  }
-
-  /// Requires that a new path is outside the trash. A file in the trash would be invisible, and deleted after some
-  /// time.
-  static func requireOutside(_ path: TreePath) throws(FilesystemError) {
-    if path.components.contains(where: \.isInTrash) { throw .invalid(field: "path") }
   }
 
   // MARK: Items
@@ -119,12 +115,12 @@ struct Trash: Sendable {
     _ entries: [DirectoryEntry], in directory: InodeState, _ record: InodeRecord, at place: ResolvedPath,
     withChanges: Bool, for caller: CallerIdentity
   ) async throws(FilesystemError) -> [PathComponent: TrashItem] {
-    guard place.mayPassAllParents, self.filesystem.permits([.write, .execute], record, caller) else {
+    guard place.access == .open, self.filesystem.permits([.write, .execute], record, caller) else {
       throw .permissionDenied
     }
     let keptSeconds = try await self.retentionSeconds(at: place)
     if entries.isEmpty { return [:] }
-    return try await self.reading(directory, as: caller) { edit throws(FilesystemError) in
+    return try await self.filesystem.reading(directory, as: caller) { edit throws(FilesystemError) in
       var standings = TrashStandings(in: directory)
       var items: [PathComponent: TrashItem] = [:]
       for entry in entries {
@@ -148,21 +144,10 @@ struct Trash: Sendable {
     guard let item = place.found?.entry, item.type == .file, let name = TrashName(item.name), name.kind != .removed,
       let parent = place.parentWithinHome
     else { return }
-    try await self.reading(parent, as: caller) { edit throws(FilesystemError) in
+    try await self.filesystem.reading(parent, as: caller) { edit throws(FilesystemError) in
       // The item may have followed its file since the path was resolved.
       guard try await edit.entry(item.name, in: parent) != nil else { throw .keyOutdated(item.fileID) }
       _ = try await TrashStanding.requireAccess(to: item, at: place, in: parent, &edit)
-    }
-  }
-
-  /// Reads a directory and its files through an edit that is not committed. Begins again after a conflict.
-  func reading<Value>(
-    _ directory: InodeState, as caller: CallerIdentity, _ body: (inout Edit) async throws(FilesystemError) -> Value
-  ) async throws(FilesystemError) -> Value {
-    try await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Value? in
-      var edit = Edit(self.filesystem, caller: caller)
-      try await edit.openDirectory(directory)
-      return .some(try await body(&edit))
     }
   }
 }

@@ -9,20 +9,21 @@ struct TrashCopy: Sendable {
   let original: FileID
   /// The version of the content that was copied.
   let contentVersion: Version
-  private let upload: Filesystem.Upload
+  private let upload: Upload
   private let content: FileContentIO.ChangedContent
 
   /// Copies a file. The caller must call ``deleteUnlessNamed()`` in the end.
   ///
   /// - Throws: `keyOutdated` if the file was removed meanwhile.
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ filesystem: Filesystem,
+    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ trash: Trash,
     _ request: OperationContext
   ) async throws(FilesystemError) -> TrashCopy {
+    let (filesystem, uploads) = (trash.filesystem, Uploads(core: trash.filesystem, trash: trash))
     let state = try await filesystem.state(of: entry)
     guard let known = try await filesystem.newestVersion(state),
-      var reader = try await filesystem.reader(of: known, state),
-      var upload = try await filesystem.beginNamelessUpload(like: entry.name, in: directory, request)
+      var reader = try await FileReader.pinning(known, state, in: filesystem),
+      var upload = try await uploads.beginNamelessUpload(like: entry.name, in: directory, request)
     else { throw .keyOutdated(entry.fileID) }
     upload.modificationTime = reader.info.modified
     upload.announcedByteCount = reader.info.size
@@ -30,7 +31,7 @@ struct TrashCopy: Sendable {
     do throws(FilesystemError) {
       var offset: UInt64 = 0
       while offset < reader.info.size {
-        let bytes = try await reader.read(offset: offset, count: Filesystem.readByteCountMax)
+        let bytes = try await reader.read(offset: offset, count: FileReads.readByteCountMax)
         guard !bytes.isEmpty else { throw .contended }
         try await upload.append(bytes)
         offset += UInt64(bytes.count)

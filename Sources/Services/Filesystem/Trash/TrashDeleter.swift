@@ -38,7 +38,7 @@ struct TrashDeleter: Sendable {
       }
       try await self.deleteContents(try await self.filesystem.state(of: entry), depth: 0)
     }
-    return try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Bool? in
+    return try await Retry.whileNil { () throws(FilesystemError) -> Bool? in
       guard try await self.filesystem.newestEntry(entry.name, in: directory)?.entry?.fileID == entry.fileID else {
         return false
       }
@@ -51,7 +51,7 @@ struct TrashDeleter: Sendable {
     guard depth < Self.depthMax else { throw .limitReached("depth") }
     var isEmpty = false
     while !isEmpty {
-      isEmpty = try await self.filesystem.retryingWhileNil { () throws(FilesystemError) -> Bool? in
+      isEmpty = try await Retry.whileNil { () throws(FilesystemError) -> Bool? in
         try self.requireRunning()
         guard let entries = try await self.filesystem.firstEntries(in: directory, count: Self.removalsPerCommitMax),
           !entries.isEmpty
@@ -72,14 +72,14 @@ struct TrashDeleter: Sendable {
     _ entries: [DirectoryEntry], from directory: InodeState
   ) async throws(FilesystemError) -> Bool {
     var edit = Edit(self.filesystem, caller: .principal(self.filesystem.identity.path))
-    return try await self.filesystem.removeNames(entries, from: directory, by: &edit)
+    return try await edit.removeNames(entries, from: directory)
   }
 
   /// Renames a removed directory; false if it no longer has its name.
   private func rename(
     _ entry: DirectoryEntry, in directory: InodeState, to name: TrashName
   ) async throws(FilesystemError) -> Bool {
-    try await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Bool? in
+    try await Retry.onConflict { () throws(FilesystemError) -> Bool? in
       var edit = Edit(self.filesystem, caller: .principal(self.filesystem.identity.path))
       try await edit.openDirectory(directory)
       guard let present = try await edit.entry(entry.name, in: directory), present.fileID == entry.fileID else {

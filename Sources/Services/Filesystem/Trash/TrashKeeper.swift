@@ -7,10 +7,17 @@ internal import Transport
 ///
 /// A record among the cluster's tasks says that there is a trash. Without that record, no check runs.
 package struct TrashKeeper: Sendable {
+  final class State: Sendable {
+    fileprivate let changeFlag: TrashChangeFlag = TrashChangeFlag()
+    let roomSearches: RoomSearches = RoomSearches()
+    let fullDisk: FullDiskMonitor = FullDiskMonitor()
+    let earlyDeletions: EarlyDeletionLog = EarlyDeletionLog()
+  }
+
   let filesystem: Filesystem
+  let state: State
 
   private var member: SectorCluster? { self.filesystem.member }
-  private var changeFlag: TrashChangeFlag { self.filesystem.trashChangeFlag }
   private var nowSeconds: Int64 { self.filesystem.now() / 1_000_000_000 }
 
   /// Tells the leader that there is a trash to look after.
@@ -19,13 +26,13 @@ package struct TrashKeeper: Sendable {
     if self.record != nil { return }
     let record = ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
-    self.changeFlag.noteChange()
+    self.state.changeFlag.noteChange()
   }
 
   /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
   func requestScan() async {
-    self.filesystem.roomSearches.forgetFailures()
-    self.changeFlag.noteChange()
+    self.state.roomSearches.forgetFailures()
+    self.state.changeFlag.noteChange()
     guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
     await self.reportChange()
   }
@@ -62,7 +69,7 @@ package struct TrashKeeper: Sendable {
     guard let member, member.isLeading, member.freeze == .open, var record = self.record else { return nil }
     record.clock.recordCheck(at: self.nowSeconds, elapsed: elapsedSeconds)
     if self.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
-    self.changeFlag.forgetChanges()
+    self.state.changeFlag.forgetChanges()
     var scan = TrashScan(self.filesystem, record.clock)
     try await scan.countAndPurge()
     (record.itemCount, record.byteCount) = (scan.itemCount, scan.byteCount)
@@ -76,7 +83,7 @@ package struct TrashKeeper: Sendable {
   ///   - reportExpired: called with the number of expired items that a check has deleted, if there were any.
   ///   - reportEarly: called when this process has deleted items to make room, also as a follower.
   package func run(reportExpired: (Int) -> Void, reportEarly: @escaping @Sendable (EarlyDeletion) -> Void) async {
-    self.filesystem.earlyDeletions.setReporter(reportEarly)
+    self.state.earlyDeletions.setReporter(reportEarly)
     var last: PreviousTrashScan?
     var moment: SectorCluster.StateRevision?
     while !Task.isCancelled {
@@ -84,17 +91,17 @@ package struct TrashKeeper: Sendable {
       try? await ProcessWideTimer.next(every: .seconds(8)) {
         guard let former else { return self.member?.stateRevision != seen }
         guard let member = self.member, member.isLeading else { return true }
-        return self.isScanDue(after: former) || self.filesystem.fullDisk.hasUnhandledRefusals(of: member)
+        return self.isScanDue(after: former) || self.state.fullDisk.hasUnhandledRefusals(of: member)
       }
       moment = self.member?.stateRevision
       if self.member?.isLeading == true, self.hasChangeReport { try? await self.register() }
       guard let member, member.isLeading, self.record != nil else {
-        if let member { self.filesystem.fullDisk.noteRefusalsHandled(of: member) }
+        if let member { self.state.fullDisk.noteRefusalsHandled(of: member) }
         last = nil
         continue
       }
-      await RoomMaker(filesystem: self.filesystem, member: member).makeRoomForUnknownWriters()
-      if self.hasChangeReport { self.changeFlag.noteChange() }
+      await RoomMaker(keeper: self, member: member).makeRoomForUnknownWriters()
+      if self.hasChangeReport { self.state.changeFlag.noteChange() }
       if let last, !self.isScanDue(after: last) { continue }
       let begin = ContinuousClock.now
       let scan: TrashScan?
@@ -102,8 +109,8 @@ package struct TrashKeeper: Sendable {
         scan = try await self.scan(elapsed: last.map { $0.begin.duration(to: begin).components.seconds })
       } catch {
         // The error is temporary, or another process leads now. The check's own changes must not displace any items.
-        self.filesystem.fullDisk.noteRefusalsHandled(of: member)
-        self.changeFlag.noteChange()
+        self.state.fullDisk.noteRefusalsHandled(of: member)
+        self.state.changeFlag.noteChange()
         scan = nil
       }
       last = PreviousTrashScan(begin: begin, end: .now, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
@@ -113,7 +120,8 @@ package struct TrashKeeper: Sendable {
 
   private func isScanDue(after last: PreviousTrashScan) -> Bool {
     let pause = TrashSchedule.pause(
-      shortest: last.shortestRetentionSeconds, duration: last.end - last.begin, isChanged: self.changeFlag.isChanged)
+      shortest: last.shortestRetentionSeconds, duration: last.end - last.begin,
+      isChanged: self.state.changeFlag.isChanged)
     return last.end + pause <= .now
   }
 }

@@ -50,7 +50,7 @@ struct TrashScan: Sendable {
       return true
     }
     var superfluous: Set<PathComponent> = []
-    for files in try await self.filesystem.versions.longHistories(among: entries ?? [], in: directory) {
+    for files in try await self.longHistories(among: entries ?? [], in: directory) {
       let versions = files.map { file in
         let removed = file.name.removalTimeSeconds
         let kept = TrashItem.keptSeconds(of: file.name, under: keptSeconds)
@@ -176,7 +176,7 @@ struct TrashScan: Sendable {
       self.updateShortest(name.keptSeconds)
     }
     if entry.type == .directory {
-      if try await DrainStaging.isStagingDirectory(entry, in: self.filesystem) { return }
+      if try await StagingMark.isStagingDirectory(entry, in: self.filesystem) { return }
       let state = try await self.filesystem.state(of: entry)
       if state.key == nil { return }
       return try await self.scanDirectory(
@@ -214,5 +214,28 @@ struct TrashScan: Sendable {
       guard error.isConflict else { throw error }
       return nil
     }
+  }
+
+  /// Groups the versions in a directory by their file. Leaves out names with too few versions to thin them out.
+  private func longHistories(
+    among entries: [DirectoryEntry], in directory: InodeState
+  ) async throws(FilesystemError) -> [[FileHistory.Item]] {
+    let items = entries.compactMap { entry in TrashName(entry.name).map { FileHistory.Item(entry: entry, name: $0) } }
+      .sorted { $0.name.removalTimeMilliseconds < $1.name.removalTimeMilliseconds }
+    var histories: [[FileHistory.Item]] = []
+    for namesakes in Dictionary(grouping: items, by: \.name.original).values where namesakes.count > 2 {
+      let names = namesakes.map(\.name)
+      try await self.filesystem.reading(directory, as: .anonymous) { edit throws(FilesystemError) in
+        var standings = TrashStandings(in: directory)
+        var versionsByFile: [PathComponent: [FileHistory.Item]] = [:]
+        for item in namesakes {
+          if case .version(let file) = try await standings.standing(of: item.entry, among: names, &edit) {
+            versionsByFile[file.name, default: []].append(item)
+          }
+        }
+        histories += versionsByFile.values
+      }
+    }
+    return histories
   }
 }

@@ -7,10 +7,12 @@ internal import Trust
 /// Maintains the versions of a file during operations that leave its name alone.
 struct Versions: Sendable {
   let filesystem: Filesystem
+  let trash: Trash
+  let keys: KeyRotation
 
   /// Keeps the content of a file before it is truncated. The caller must be permitted to write the file.
   func keepBeforeTruncating(_ place: ResolvedPath, _ request: OperationContext) async throws(FilesystemError) {
-    let (trash, retention) = (self.filesystem.trash, Retention(.truncation, request.replacementTrashPolicy, request))
+    let (trash, retention) = (self.trash, Retention(.truncation, request.replacementTrashPolicy, request))
     // Most truncations end here, and need not wait for the directory.
     guard let found = place.found?.entry, !found.name.isInTrash, let parent = place.parentWithinHome,
       let record = try await self.filesystem.newestRecord(found.fileID),
@@ -47,29 +49,6 @@ struct Versions: Sendable {
     }
   }
 
-  /// Groups the versions in a directory by their file. Leaves out names with too few versions to thin them out.
-  func longHistories(
-    among entries: [DirectoryEntry], in directory: InodeState
-  ) async throws(FilesystemError) -> [[FileHistory.Item]] {
-    let items = entries.compactMap { entry in TrashName(entry.name).map { FileHistory.Item(entry: entry, name: $0) } }
-      .sorted { $0.name.removalTimeMilliseconds < $1.name.removalTimeMilliseconds }
-    var histories: [[FileHistory.Item]] = []
-    for namesakes in Dictionary(grouping: items, by: \.name.original).values where namesakes.count > 2 {
-      let names = namesakes.map(\.name)
-      try await self.filesystem.trash.reading(directory, as: .anonymous) { edit throws(FilesystemError) in
-        var standings = TrashStandings(in: directory)
-        var versionsByFile: [PathComponent: [FileHistory.Item]] = [:]
-        for item in namesakes {
-          if case .version(let file) = try await standings.standing(of: item.entry, among: names, &edit) {
-            versionsByFile[file.name, default: []].append(item)
-          }
-        }
-        histories += versionsByFile.values
-      }
-    }
-    return histories
-  }
-
   /// Gives an item another time. A version stays one of its file.
   static func renameWithinTrash(
     _ item: DirectoryEntry, in directory: InodeState, to name: TrashName, _ edit: inout Edit
@@ -100,10 +79,10 @@ struct Versions: Sendable {
           record.attributes.part.readcaps.contains(where: { $0.principal == principal }),
           let path = try await self.filesystem.currentPathBelowHome(of: version.fileID, in: parent)
         else { continue }
-        _ = try await self.filesystem.withRekeyTask(for: version.fileID, at: path, .revocationBy(writer)) {
+        _ = try await self.keys.withRekeyTask(for: version.fileID, at: path, .revocationBy(writer)) {
           () throws(FilesystemError) in
           try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
-            try await self.filesystem.revokeReadcaps(holder, from: version.fileID)
+            try await self.keys.revokeReadcaps(holder, from: version.fileID)
           }
         }
       }
@@ -114,7 +93,7 @@ struct Versions: Sendable {
   private func possibleVersions(
     of file: InodeRecord, in directory: InodeState
   ) async throws(FilesystemError) -> [DirectoryEntry] {
-    try await self.filesystem.trash.reading(directory, as: .anonymous) { edit throws(FilesystemError) in
+    try await self.filesystem.reading(directory, as: .anonymous) { edit throws(FilesystemError) in
       var versions: [DirectoryEntry] = []
       for entry in try await edit.entries(of: file.fileID, in: directory) {
         versions += try await FileHistory(of: entry, in: directory, &edit).versions.map(\.entry)

@@ -10,7 +10,7 @@ extension Edit {
     var content = change.content
     content.version = draft.version
     content.modified = Int128(self.time)
-    content.actingFor = Self.actingFor(self.caller, self.filesystem.identity.path)
+    content.actingFor = self.actingFor
     draft.content = content
     draft.blocks = change.blocks
   }
@@ -20,7 +20,7 @@ extension Edit {
     _ file: FileID, in directory: FileID, owner: TreePath, change: FileContentIO.ChangedContent,
     operation: OperationID?
   ) throws(FilesystemError) {
-    let acting = Self.actingFor(self.caller, self.filesystem.identity.path)
+    let acting = self.actingFor
     var content = change.content
     content.actingFor = acting
     // Only the owner has access until the file gets its name.
@@ -39,7 +39,7 @@ extension Edit {
 
   /// Gives an uploaded file its name.
   mutating func nameUpload(
-    _ upload: Filesystem.Upload, change: FileContentIO.ChangedContent
+    _ upload: Upload, change: FileContentIO.ChangedContent
   ) async throws(FilesystemError) {
     try await self.requireSameName(upload.parent, upload.parentName)
     let owner = try upload.request.writingPrincipal()
@@ -63,11 +63,10 @@ extension Edit {
       try upload.replaced?.requireUnchanged(
         present.fileID, at: old.old?.version ?? .absent, lastChange: oldContent.plainVersion)
       // Another file may have taken the name since the path was resolved.
-      let countingRules = upload.isReached ? oldRules : oldRules.belowClosedDirectory
-      if isLink || !countingRules.permits(.write, caller: self.caller) {
+      if isLink || !upload.access.permits(.write, by: oldRules, for: self.caller) {
         guard isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }
         // Replacing the name needs the same permissions as a rename.
-        try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
+        try self.requirePermission([.write, .execute], in: upload.parent, upload.access)
         try await self.checkSticky(present.fileID, in: upload.parent)
       }
       // The new file keeps the permissions, key holders and extended attributes of the replaced one.
@@ -79,7 +78,7 @@ extension Edit {
       history.add(try await upload.displacement.displace(present, in: upload.parent, by: successor, &self))
     } else {
       guard upload.replaced == nil else { throw .fileChanged }
-      try self.requirePermission([.write, .execute], in: upload.parent, isReached: upload.isReached)
+      try self.requirePermission([.write, .execute], in: upload.parent, upload.access)
     }
     let entry = try await self.insertUploadedFile(upload, as: upload.name, change: change, rules, extendedAttributes)
     try await self.shareKey(of: entry, withHoldersOf: readcaps)
@@ -89,10 +88,10 @@ extension Edit {
 
   /// Adds the entry and the record of an uploaded file. The name must be free.
   mutating func insertUploadedFile(
-    _ upload: Filesystem.Upload, as name: PathComponent, change: FileContentIO.ChangedContent, _ rules: AccessRules,
+    _ upload: Upload, as name: PathComponent, change: FileContentIO.ChangedContent, _ rules: AccessRules,
     _ extendedAttributes: ExtendedAttributes
   ) async throws(FilesystemError) -> DirectoryEntry {
-    let acting = Self.actingFor(self.caller, self.filesystem.identity.path)
+    let acting = self.actingFor
     var draft: RecordDraft
     if let stored = upload.stored {
       draft = RecordDraft(stored)

@@ -5,355 +5,379 @@ internal import SectorStore
 internal import Sectors
 internal import Trust
 
-extension Filesystem {
-  /// A new file that gets its name when all of its content is stored. The caller must end it with `finish` or
-  /// `abandon`.
+/// A new file that gets its name when all of its content is stored. The caller must end it with `finish` or
+/// `abandon`.
+///
+/// Up to `bufferByteCount` stay in memory, and a file of at most that size takes one commit. A longer file goes to an
+/// inode without a name, marked as pending, with one commit for each piece; the next piece is sealed at the same
+/// time. Only the owner can reach that inode, and only by its id.
+package struct Upload: Sendable {
+  let uploads: Uploads
+  var filesystem: Filesystem { self.uploads.core }
+  let fileID: FileID
+  var key: FileKey
+  /// Estimated number of sectors sealed with the present key.
+  var keySectorCount: UInt64 = 0
+  let path: FileReference
+  var parent: InodeState
+  var name: PathComponent
+  /// False if a symbolic link has led to another name. A lease holder does not expect that name, and needs a recall.
+  var hasRequestedName = true
+  /// The directory's own name at the last path lookup.
+  var parentName: FoundDirectoryName?
+  /// Whether the caller may pass all directories on the way.
+  var access: Access
+  let mustBeNew: Bool
+  let takesName: Bool
+  let replaced: ExpectedFile?
+  let mode: Mode
+  let unix: UnixAttributes?
+  var request: OperationContext
+  /// Handles the replaced file, by the rule at the last path lookup.
+  var displacement: Displacement
+  /// The stored content or, with `isSealed`, the stored content and one more piece.
+  var change: FileContentIO.ChangedContent
+  /// Whether `change` contains a sealed piece that must be committed.
+  var isSealed = false
+  var stored: InodeRecord?
+  var buffer: [UInt8] = []
+  let startTime: Int64
+  /// The modification time that the file gets when it gets its name; nil for the time of that commit.
   ///
-  /// Up to `bufferByteCount` stay in memory, and a file of at most that size takes one commit. A longer file goes to an
-  /// inode without a name, marked as pending, with one commit for each piece; the next piece is sealed at the same
-  /// time. Only the owner can reach that inode, and only by its id.
-  package struct Upload: Sendable {
-    let filesystem: Filesystem
-    let fileID: FileID
-    var key: FileKey
-    /// Estimated number of sectors sealed with the present key.
-    var keySectorCount: UInt64 = 0
-    let path: FileReference
-    var parent: InodeState
-    var name: PathComponent
-    /// False if a symbolic link has led to another name. A lease holder does not expect that name, and needs a recall.
-    var hasRequestedName = true
-    /// The directory's own name at the last path lookup.
-    var parentName: FoundDirectoryName?
-    /// Whether the caller may pass all directories on the way.
-    var isReached: Bool
-    let mustBeNew: Bool
-    let takesName: Bool
-    let replaced: ExpectedFile?
-    let mode: Mode
-    let unix: UnixAttributes?
-    var request: OperationContext
-    /// Handles the replaced file, by the rule at the last path lookup.
-    var displacement: Displacement
-    /// The stored content or, with `isSealed`, the stored content and one more piece.
-    var change: FileContentIO.ChangedContent
-    /// Whether `change` contains a sealed piece that must be committed.
-    var isSealed = false
-    var stored: InodeRecord?
-    var buffer: [UInt8] = []
-    let startTime: Int64
-    /// The modification time that the file gets when it gets its name; nil for the time of that commit.
-    ///
-    /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
-    /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
-    var modificationTime: Int128?
-    /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
-    package var announcedByteCount: UInt64?
-    /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
-    var isOptionalOwnItem: Bool = false
-    /// How long the first path lookup stays usable, in nanoseconds.
-    private static let pathLookupLifetime: Int64 = 500_000_000
-    /// When the last piece was sealed, in nanoseconds since 1970 UTC.
-    var lastSealTime: Int64 = 0
+  /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
+  /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
+  var modificationTime: Int128?
+  /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
+  package var announcedByteCount: UInt64?
+  /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
+  var isOptionalOwnItem: Bool = false
+  /// How long the first path lookup stays usable, in nanoseconds.
+  private static let pathLookupLifetime: Int64 = 500_000_000
+  /// When the last piece was sealed, in nanoseconds since 1970 UTC.
+  var lastSealTime: Int64 = 0
 
-    /// Size of a piece, in bytes.
-    package static let bufferByteCount = 2 << 20
-    /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
-    /// without a stored piece, and a piece is stored when the next one is sealed.
-    package static let incompletePieceAgeMax: Int64 = 15_000_000_000
-    /// Nanoseconds after which an upload continues in a new session if its own one was dropped. A client can repeat
-    /// shorter uploads, and then knows that its other uploads need a new session, too.
-    package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
+  /// Size of a piece, in bytes.
+  package static let bufferByteCount = 2 << 20
+  /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
+  /// without a stored piece, and a piece is stored when the next one is sealed.
+  package static let incompletePieceAgeMax: Int64 = 15_000_000_000
+  /// Nanoseconds after which an upload continues in a new session if its own one was dropped. A client can repeat
+  /// shorter uploads, and then knows that its other uploads need a new session, too.
+  package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
 
-    /// Whether any content has left the buffer. If not, nothing is stored yet.
-    var hasSealedPiece: Bool { self.isSealed || self.stored != nil }
+  /// Whether any content has left the buffer. If not, nothing is stored yet.
+  var hasSealedPiece: Bool { self.isSealed || self.stored != nil }
 
-    /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
-    /// the last are durable.
-    package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {
-      if self.buffer.isEmpty {
-        self.buffer = data
-      } else {
-        self.buffer.append(contentsOf: data)
-      }
-      // Keep the last piece in memory, so that it can be committed together with the name.
-      while self.buffer.count > Self.bufferByteCount {
-        try await self.sealAndCommitPrevious(self.buffer.prefix(Self.bufferByteCount))
-        self.buffer.removeFirst(Self.bufferByteCount)
-      }
-      // Seal whole sectors only. The last sector may still grow.
-      let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
-      if self.isSealed, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
-        try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
-        self.buffer.removeFirst(whole)
-      }
+  /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
+  /// the last are durable.
+  package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {
+    if self.buffer.isEmpty {
+      self.buffer = data
+    } else {
+      self.buffer.append(contentsOf: data)
     }
-
-    /// Appends zeros. Whole sectors of zeros become holes, which are not stored.
-    package mutating func append(zeros count: UInt64) async throws(FilesystemError) {
-      let start = self.change.content.size + UInt64(self.buffer.count)
-      guard start <= TreeShape.fileByteCountMax, count <= TreeShape.fileByteCountMax - start else { throw .outOfRange }
-      let size = UInt64(self.change.content.sectorSize)
-      let head = min(count, (size - start % size) % size)
-      let holes = (count - head) / size * size
-      try await self.append([UInt8](repeating: 0, count: Int(head)))
-      if holes > 0 {
-        try await self.sealBuffer()
-        do { try self.change.tree.resize(to: self.change.tree.sectorCount + holes / size) } catch {
-          throw FilesystemError(error, file: self.fileID, sectorSize: Int(size))
-        }
-        self.change.content.size += holes
-        self.change.finishTree()
-      }
-      try await self.append([UInt8](repeating: 0, count: Int(count - head - holes)))
+    // Keep the last piece in memory, so that it can be committed together with the name.
+    while self.buffer.count > Self.bufferByteCount {
+      try await self.sealAndCommitPrevious(self.buffer.prefix(Self.bufferByteCount))
+      self.buffer.removeFirst(Self.bufferByteCount)
     }
+    // Seal whole sectors only. The last sector may still grow.
+    let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
+    if self.isSealed, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
+      try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
+      self.buffer.removeFirst(whole)
+    }
+  }
 
-    /// Seals the buffer, which must end with a sector or the file. Adds it to the sealed piece if that has room.
-    private mutating func sealBuffer() async throws(FilesystemError) {
-      if self.buffer.isEmpty { return }
-      let buffer = self.buffer
-      self.buffer = []
-      let sectors = self.sectorCount(of: buffer.count)
-      guard self.hasCommitRoom(for: buffer.count), !self.exceedsKeyLimit(by: sectors) else {
-        return try await self.sealAndCommitPrevious(buffer[...])
+  /// Appends zeros. Whole sectors of zeros become holes, which are not stored.
+  package mutating func append(zeros count: UInt64) async throws(FilesystemError) {
+    let start = self.change.content.size + UInt64(self.buffer.count)
+    guard start <= TreeShape.fileByteCountMax, count <= TreeShape.fileByteCountMax - start else { throw .outOfRange }
+    let size = UInt64(self.change.content.sectorSize)
+    let head = min(count, (size - start % size) % size)
+    let holes = (count - head) / size * size
+    try await self.append([UInt8](repeating: 0, count: Int(head)))
+    if holes > 0 {
+      try await self.sealBuffer()
+      do { try self.change.tree.resize(to: self.change.tree.sectorCount + holes / size) } catch {
+        throw FilesystemError(error, file: self.fileID, sectorSize: Int(size))
       }
-      self.keySectorCount += sectors
-      try await self.filesystem.content.write(
-        buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: self.stored?.version)
+      self.change.content.size += holes
       self.change.finishTree()
-      if !self.isSealed { self.lastSealTime = self.filesystem.now() }
-      self.isSealed = true
     }
+    try await self.append([UInt8](repeating: 0, count: Int(count - head - holes)))
+  }
 
-    /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
-    /// a tree node of its own.
-    private func hasCommitRoom(for byteCount: Int) -> Bool {
-      let blocks = self.change.blocks
-      let taken = blocks.runs.reduce(blocks.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
-      return taken + 2 * byteCount <= Self.bufferByteCount
+  /// Seals the buffer, which must end with a sector or the file. Adds it to the sealed piece if that has room.
+  private mutating func sealBuffer() async throws(FilesystemError) {
+    if self.buffer.isEmpty { return }
+    let buffer = self.buffer
+    self.buffer = []
+    let sectors = self.sectorCount(of: buffer.count)
+    guard self.hasCommitRoom(for: buffer.count), !self.exceedsKeyLimit(by: sectors) else {
+      return try await self.sealAndCommitPrevious(buffer[...])
     }
+    self.keySectorCount += sectors
+    try await self.filesystem.content.write(
+      buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: self.stored?.version)
+    self.change.finishTree()
+    if !self.isSealed { self.lastSealTime = self.filesystem.now() }
+    self.isSealed = true
+  }
 
-    /// Appends data and returns the advanced upload, so that one piece can be stored while the next one is received.
-    ///
-    /// - Parameter zeros: number of zeros to append after the data.
-    package consuming func appending(
-      _ data: [UInt8], zeros: UInt64 = 0
-    ) async throws(FilesystemError) -> Upload {
-      var upload = self
-      try await upload.append(data)
-      if zeros > 0 { try await upload.append(zeros: zeros) }
-      return upload
+  /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
+  /// a tree node of its own.
+  private func hasCommitRoom(for byteCount: Int) -> Bool {
+    let blocks = self.change.blocks
+    let taken = blocks.runs.reduce(blocks.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
+    return taken + 2 * byteCount <= Self.bufferByteCount
+  }
+
+  /// Appends data and returns the advanced upload, so that one piece can be stored while the next one is received.
+  ///
+  /// - Parameter zeros: number of zeros to append after the data.
+  package consuming func appending(
+    _ data: [UInt8], zeros: UInt64 = 0
+  ) async throws(FilesystemError) -> Upload {
+    var upload = self
+    try await upload.append(data)
+    if zeros > 0 { try await upload.append(zeros: zeros) }
+    return upload
+  }
+
+  /// Seals a piece while the previous one is being committed.
+  private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
+    let present = self
+    async let storing = present.commitPiece()
+    var next = FileContentIO.ChangedContent(content: self.change.content, tree: self.change.tree)
+    // Appending does not need the tree nodes that are being committed.
+    next.tree.forgetUnchangedNodes()
+    var failure: FilesystemError?
+    do throws(FilesystemError) {
+      try self.ensureKeyCapacity(of: piece.count, in: &next.content)
+      try await self.filesystem.content.write(
+        piece, at: next.content.size, to: &next, key: self.key, version: self.stored?.version)
+      next.finishTree()
+    } catch {
+      failure = error
     }
+    // Wait for the previous piece first: `abandon()` needs to know what was stored.
+    self.stored = try await storing.get()
+    if let failure { throw failure }
+    self.change = next
+    self.isSealed = true
+    self.lastSealTime = self.filesystem.now()
+  }
 
-    /// Seals a piece while the previous one is being committed.
-    private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
-      let present = self
-      async let storing = present.commitPiece()
-      var next = FileContentIO.ChangedContent(content: self.change.content, tree: self.change.tree)
-      // Appending does not need the tree nodes that are being committed.
-      next.tree.forgetUnchangedNodes()
-      var failure: FilesystemError?
-      do throws(FilesystemError) {
-        try self.ensureKeyCapacity(of: piece.count, in: &next.content)
-        try await self.filesystem.content.write(
-          piece, at: next.content.size, to: &next, key: self.key, version: self.stored?.version)
-        next.finishTree()
-      } catch {
-        failure = error
-      }
-      // Wait for the previous piece first: `abandon()` needs to know what was stored.
-      self.stored = try await storing.get()
-      if let failure { throw failure }
-      self.change = next
-      self.isSealed = true
-      self.lastSealTime = self.filesystem.now()
+  /// Switches to a new key if the present one would seal too many sectors.
+  private mutating func ensureKeyCapacity(
+    of byteCount: Int, in content: inout ContentPart
+  ) throws(FilesystemError) {
+    let count = self.sectorCount(of: byteCount)
+    if self.exceedsKeyLimit(by: count) {
+      let next = FileKey.random(epoch: self.key.epoch + 1)
+      do { try content.beginEpoch(from: self.key, to: next) } catch { throw .limitReached("key epochs") }
+      self.key = next
+      self.keySectorCount = 0
     }
+    self.keySectorCount += count
+  }
 
-    /// Switches to a new key if the present one would seal too many sectors.
-    private mutating func ensureKeyCapacity(
-      of byteCount: Int, in content: inout ContentPart
-    ) throws(FilesystemError) {
-      let count = self.sectorCount(of: byteCount)
-      if self.exceedsKeyLimit(by: count) {
-        let next = FileKey.random(epoch: self.key.epoch + 1)
-        do { try content.beginEpoch(from: self.key, to: next) } catch { throw .limitReached("key epochs") }
-        self.key = next
-        self.keySectorCount = 0
-      }
-      self.keySectorCount += count
+  /// Whether the present key would seal too many sectors.
+  private func exceedsKeyLimit(by count: UInt64) -> Bool {
+    self.keySectorCount > 0 && self.keySectorCount + count > self.filesystem.keyUsageLimit.uploadSectorsMax
+  }
+
+  private func sectorCount(of byteCount: Int) -> UInt64 {
+    TreeShape.sectorCount(byteCount: UInt64(byteCount), sectorSize: self.change.content.sectorSize)
+  }
+
+  /// Commits the sealed piece, if there is one.
+  private mutating func storePiece() async throws(FilesystemError) {
+    self.stored = try await self.commitPiece().get()
+    self.change.blocks = Commit.Blocks()
+    self.isSealed = false
+  }
+
+  /// Commits the sealed piece, and returns the inode's record.
+  private func commitPiece() async -> Result<InodeRecord?, FilesystemError> {
+    guard self.isSealed else { return .success(self.stored) }
+    do throws(FilesystemError) {
+      return .success(
+        try await Retry.whileUnreachable { () async throws(FilesystemError) in
+          try await self.attemptPieceCommit()
+        })
+    } catch {
+      return .failure(error)
     }
+  }
 
-    /// Whether the present key would seal too many sectors.
-    private func exceedsKeyLimit(by count: UInt64) -> Bool {
-      self.keySectorCount > 0 && self.keySectorCount + count > self.filesystem.keyUsageLimit.uploadSectorsMax
-    }
-
-    private func sectorCount(of byteCount: Int) -> UInt64 {
-      TreeShape.sectorCount(byteCount: UInt64(byteCount), sectorSize: self.change.content.sectorSize)
-    }
-
-    /// Commits the sealed piece, if there is one.
-    private mutating func storePiece() async throws(FilesystemError) {
-      self.stored = try await self.commitPiece().get()
-      self.change.blocks = Commit.Blocks()
-      self.isSealed = false
-    }
-
-    /// Commits the sealed piece, and returns the inode's record.
-    private func commitPiece() async -> Result<InodeRecord?, FilesystemError> {
-      guard self.isSealed else { return .success(self.stored) }
-      do throws(FilesystemError) {
-        return .success(
-          try await self.filesystem.retryingWhileUnreachable { () async throws(FilesystemError) in
-            try await self.attemptPieceCommit()
-          })
-      } catch {
-        return .failure(error)
-      }
-    }
-
-    private func attemptPieceCommit() async throws(FilesystemError) -> InodeRecord {
-      var edit = Edit(self.filesystem, caller: self.request.caller)
-      edit.roomRequest = RoomRequest(self, storing: self.change.content, isLast: false)
-      if let stored = self.stored {
-        var draft = Edit.RecordDraft(stored)
-        edit.setContent(of: &draft, to: self.change)
-        edit.put(draft)
-      } else {
-        try edit.createNamelessInode(
-          self.fileID, in: self.parent.fileID,
-          owner: try self.request.writingPrincipal(), change: self.change, operation: self.request.operation)
-      }
-      guard let record = try await self.filesystem.commit(&edit)?[self.fileID] else { throw .contended }
-      return record
-    }
-
-    /// Stores all pieces but the last, and returns the complete content.
-    private mutating func completeContent() async throws(FilesystemError) -> FileContentIO.ChangedContent {
-      // A small file takes one commit, even if it has holes.
-      if self.stored != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
-      var change = self.change
-      if !self.buffer.isEmpty {
-        try await self.filesystem.content.write(
-          self.buffer[...], at: change.content.size, to: &change, key: self.key, version: self.stored?.version)
-      }
-      change.finishTree()
-      self.buffer = []
-      return change
-    }
-
-    /// Gives the content its name, and replaces a former file, in one commit. The file is durable when this returns.
-    ///
-    /// - Parameter modified: a modification time to set; nil for the present time.
-    package mutating func finish(modified: Int128?) async throws(FilesystemError) -> FileInfo {
-      self.modificationTime = modified
-      let change = try await self.completeContent()
-      let filesystem = self.filesystem
-      let caller = self.request.caller
-      // A long upload must resolve the path again: a directory on the way may have a new key.
-      var isLookedUp = self.stored == nil && filesystem.now() - self.startTime <= Self.pathLookupLifetime
-      return try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-        do throws(FilesystemError) {
-          if !isLookedUp {
-            let (parent, name, place) = try await filesystem.resolveParentAndName(
-              self.path, for: caller, follow: !self.takesName)
-            guard
-              try await filesystem.requireUploadPermission(
-                to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
-                self.request)
-            else { return nil }
-            (self.parent, self.name, self.isReached) = (parent, name, place.mayPassAllParents)
-            (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
-            self.displacement = await filesystem.displacement(
-              byUploadTo: place, mustBeNew: self.mustBeNew, self.request)
-          }
-          isLookedUp = false
-          return try await self.commitWithName(change)
-        } catch {
-          guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
-          return nil
-        }
-      }
-    }
-
-    /// Returns the complete content, with so little left to store that a commit has room for another upload.
-    mutating func completeContentForSharedCommit() async throws(FilesystemError) -> FileContentIO.ChangedContent {
-      if self.isSealed || self.buffer.count > Self.bufferByteCount / 4 {
-        try await self.sealBuffer()
-        try await self.storePiece()
-      }
-      return try await self.completeContent()
-    }
-
-    /// Estimated size of the commit that gives the content its name.
-    private func estimatedByteCount(of change: FileContentIO.ChangedContent) -> Int {
-      change.blocks.runs.reduce(2 * self.filesystem.sectors.sectorSize) { $0 + $1.ciphertext.count }
-    }
-
-    /// Gives the operation an id from a new session, if its session was dropped during a long upload. That happens when
-    /// programs of the same principal open a thousand sessions meanwhile.
-    ///
-    /// - Returns: false if the client must handle the loss: an earlier attempt may have been applied, or the upload was
-    ///   short.
-    private mutating func replaceLostSession() async throws(FilesystemError) -> Bool {
-      guard self.request.isFirstAttempt, let principal = self.request.identifiedOperation?.principal,
-        self.filesystem.now() - self.startTime >= Self.uploadAgeMinForNewSession
-      else { return false }
-      self.request.operation = OperationID(
-        session: try await self.filesystem.openSession(owner: principal), sequence: 1)
-      return true
-    }
-
-    /// Gives the content its name; nil when the directory was removed.
-    private func commitWithName(
-      _ change: FileContentIO.ChangedContent
-    ) async throws(FilesystemError) -> FileInfo? {
-      let request = DirectoryChangeRequest(
-        operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
-        leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true
-      ) {
-        edit throws(FilesystemError) in
-        edit.caller = self.request.caller
-        edit.roomRequest = RoomRequest(self, storing: change.content, isLast: true)
-        try await edit.nameUpload(self, change: change)
-        return self.fileID
-      }
-      return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in
-        let record = try await self.displacement.run { () throws(FilesystemError) in
-          try await self.filesystem.commitDirectoryChange(self.parent, request)
-        }
-        if let record { return self.filesystem.info(of: record, key: self.key) }
-        guard let info = try await self.resultOfEarlierAttempt(change.content) else { throw .notFound }
-        return info
-      }
-    }
-
-    /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
-    private func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
-      guard
-        let file = try await self.filesystem.results.find(
-          self.request.identifiedOperation, in: self.parent.fileID.generation) ?? nil
-      else { return nil }
-      let rules = AccessRules(owner: try self.request.writingPrincipal(), group: .root, mode: self.mode)
-      return FileInfo(nameless: file, content: content, rules: rules)
-    }
-
-    /// Removes the stored pieces, including those stored by an advanced copy of this value.
-    package func abandon() async {
-      self.filesystem.pendingCrossClusterInodes.removeInodeAwaitingName(self.fileID)
-      guard let stored = try? await self.filesystem.newestRecord(self.fileID), stored.links.part.count == 0 else {
-        return
-      }
-      // The cluster that stores the directory may have added the name although its answer was lost.
-      if let mark = stored.links.part.pending, mark.directory.generation != self.fileID.generation {
-        return await self.filesystem.reconcileMarkWithRetries(self.fileID, in: self.parent, mayDeleteNameless: true)
-      }
-      var edit = Edit(self.filesystem, caller: self.request.caller)
+  private func attemptPieceCommit() async throws(FilesystemError) -> InodeRecord {
+    var edit = Edit(self.filesystem, caller: self.request.caller)
+    edit.roomRequest = RoomRequest(self, storing: self.change.content, isLast: false)
+    if let stored = self.stored {
       var draft = Edit.RecordDraft(stored)
-      draft.isRemoved = true
+      edit.setContent(of: &draft, to: self.change)
       edit.put(draft)
-      // If this fails, cleanup removes the pending inode later.
-      _ = try? await self.filesystem.commit(&edit)
+    } else {
+      try edit.createNamelessInode(
+        self.fileID, in: self.parent.fileID,
+        owner: try self.request.writingPrincipal(), change: self.change, operation: self.request.operation)
     }
+    guard let record = try await self.filesystem.commit(&edit)?[self.fileID] else { throw .contended }
+    return record
+  }
+
+  /// Stores all pieces but the last, and returns the complete content.
+  private mutating func completeContent() async throws(FilesystemError) -> FileContentIO.ChangedContent {
+    // A small file takes one commit, even if it has holes.
+    if self.stored != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
+    var change = self.change
+    if !self.buffer.isEmpty {
+      try await self.filesystem.content.write(
+        self.buffer[...], at: change.content.size, to: &change, key: self.key, version: self.stored?.version)
+    }
+    change.finishTree()
+    self.buffer = []
+    return change
+  }
+
+  /// Gives the content its name, and replaces a former file, in one commit. The file is durable when this returns.
+  ///
+  /// - Parameter modified: a modification time to set; nil for the present time.
+  package mutating func finish(modified: Int128?) async throws(FilesystemError) -> FileInfo {
+    self.modificationTime = modified
+    let change = try await self.completeContent()
+    let filesystem = self.filesystem
+    let caller = self.request.caller
+    // A long upload must resolve the path again: a directory on the way may have a new key.
+    var isLookedUp = self.stored == nil && filesystem.now() - self.startTime <= Self.pathLookupLifetime
+    return try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      do throws(FilesystemError) {
+        if !isLookedUp {
+          let (parent, name, place) = try await filesystem.resolveParentAndName(
+            self.path, for: caller, follow: !self.takesName)
+          guard
+            try await self.uploads.requireUploadPermission(
+              to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
+              self.request)
+          else { return nil }
+          (self.parent, self.name, self.access) = (parent, name, place.access)
+          (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
+          self.displacement = await self.uploads.displacement(
+            byUploadTo: place, mustBeNew: self.mustBeNew, self.request)
+        }
+        isLookedUp = false
+        return try await self.commitWithName(change)
+      } catch {
+        guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
+        return nil
+      }
+    }
+  }
+
+  /// Returns the complete content, with so little left to store that a commit has room for another upload.
+  mutating func completeContentForSharedCommit() async throws(FilesystemError) -> FileContentIO.ChangedContent {
+    if self.isSealed || self.buffer.count > Self.bufferByteCount / 4 {
+      try await self.sealBuffer()
+      try await self.storePiece()
+    }
+    return try await self.completeContent()
+  }
+
+  /// Estimated size of the commit that gives the content its name.
+  private func estimatedByteCount(of change: FileContentIO.ChangedContent) -> Int {
+    change.blocks.runs.reduce(2 * self.filesystem.sectors.sectorSize) { $0 + $1.ciphertext.count }
+  }
+
+  /// Gives the operation an id from a new session, if its session was dropped during a long upload. That happens when
+  /// programs of the same principal open a thousand sessions meanwhile.
+  ///
+  /// - Returns: false if the client must handle the loss: an earlier attempt may have been applied, or the upload was
+  ///   short.
+  private mutating func replaceLostSession() async throws(FilesystemError) -> Bool {
+    guard self.request.isFirstAttempt, let principal = self.request.identifiedOperation?.principal,
+      self.filesystem.now() - self.startTime >= Self.uploadAgeMinForNewSession
+    else { return false }
+    self.request.operation = OperationID(
+      session: try await self.filesystem.openSession(owner: principal), sequence: 1)
+    return true
+  }
+
+  /// Gives the content its name; nil when the directory was removed.
+  private func commitWithName(
+    _ change: FileContentIO.ChangedContent
+  ) async throws(FilesystemError) -> FileInfo? {
+    let request = DirectoryChangeRequest(
+      operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
+      leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true
+    ) {
+      edit throws(FilesystemError) in
+      edit.caller = self.request.caller
+      edit.roomRequest = RoomRequest(self, storing: change.content, isLast: true)
+      try await edit.nameUpload(self, change: change)
+      return self.fileID
+    }
+    return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in
+      let record = try await self.displacement.run { () throws(FilesystemError) in
+        try await self.filesystem.commitDirectoryChange(self.parent, request)
+      }
+      if let record { return self.filesystem.info(of: record, key: self.key) }
+      guard let info = try await self.resultOfEarlierAttempt(change.content) else { throw .notFound }
+      return info
+    }
+  }
+
+  /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
+  private func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
+    guard
+      let file = try await self.filesystem.results.find(
+        self.request.identifiedOperation, in: self.parent.fileID.generation) ?? nil
+    else { return nil }
+    let rules = AccessRules(owner: try self.request.writingPrincipal(), group: .root, mode: self.mode)
+    return FileInfo(nameless: file, content: content, rules: rules)
+  }
+
+  /// Removes the stored pieces, including those stored by an advanced copy of this value.
+  package func abandon() async {
+    self.filesystem.pendingCrossClusterInodes.removeInodeAwaitingName(self.fileID)
+    guard let stored = try? await self.filesystem.newestRecord(self.fileID), stored.links.part.count == 0 else {
+      return
+    }
+    // The cluster that stores the directory may have added the name although its answer was lost.
+    if let mark = stored.links.part.pending, mark.directory.generation != self.fileID.generation {
+      return await self.filesystem.reconcileMarkWithRetries(self.fileID, in: self.parent, mayDeleteNameless: true)
+    }
+    var edit = Edit(self.filesystem, caller: self.request.caller)
+    var draft = Edit.RecordDraft(stored)
+    draft.isRemoved = true
+    edit.put(draft)
+    // If this fails, cleanup removes the pending inode later.
+    _ = try? await self.filesystem.commit(&edit)
+  }
+}
+
+extension RoomRequest {
+  /// The request for a commit of an upload.
+  ///
+  /// - Parameters:
+  ///   - content: the content after the commit.
+  ///   - isLast: whether the commit gives the file its name.
+  init(_ upload: Upload, storing content: ContentPart, isLast: Bool) {
+    let sectorSize = UInt64(content.sectorSize)
+    let stored: UInt64 = content.sectorCount - min(content.knownHoleSectorCount, content.sectorCount)
+    let announced: UInt64? = upload.announcedByteCount.map { byteCount in
+      TreeShape.sectorCount(byteCount: min(byteCount, TreeShape.fileByteCountMax), sectorSize: content.sectorSize)
+    }
+    // After more data than announced, the length is unknown again.
+    let remaining: UInt64? = announced.flatMap { $0 >= stored ? ($0 - stored) * sectorSize : nil }
+    self.init(
+      writer: upload.request.caller.path, reach: remaining == nil || upload.isOptionalOwnItem ? .ownItems : .allItems)
+    self.protectedFiles = [upload.parent.fileID]
+    if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
+    let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
+    self.upload = UploadPart(
+      file: upload.fileID, directory: upload.parent, replacedName: upload.mustBeNew ? nil : upload.name,
+      remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired)
   }
 }

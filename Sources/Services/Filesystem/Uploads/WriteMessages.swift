@@ -41,8 +41,8 @@ struct WriteMessages {
     let header: Blocktree_V1_WriteHeader = self.first.header
     guard !self.hasEndMessage else { throw .invalid(field: "total_byte_count") }
     guard header.writeMode == .copy || message.zeros == 0 else { throw .invalid(field: "zeros") }
-    guard message.data.count <= Filesystem.writeByteCountMax else {
-      throw .tooLarge("data", limit: Filesystem.writeByteCountMax, found: message.data.count)
+    guard message.data.count <= FileWrites.writeByteCountMax else {
+      throw .tooLarge("data", limit: FileWrites.writeByteCountMax, found: message.data.count)
     }
     // The upload refuses sizes that could overflow.
     self.byteCount &+= UInt64(message.data.count) &+ message.zeros

@@ -18,7 +18,8 @@ struct ChangedInode: Hashable, Sendable {
 /// already contain later changes. The watch reports such changes at once, and not again when it reaches their log
 /// entries.
 struct DirectoryWatch: Sendable {
-  private let filesystem: Filesystem
+  private let watches: Watches
+  private var filesystem: Filesystem { self.watches.core }
   private let path: TreePath
   private let caller: CallerIdentity
   private let isRecursive: Bool
@@ -34,14 +35,14 @@ struct DirectoryWatch: Sendable {
   ///   - id: from ``WatchTable``.
   init(
     _ directory: FileID, at path: TreePath, recursive: Bool, for caller: CallerIdentity, _ id: UInt64,
-    in filesystem: Filesystem
+    in watches: Watches
   ) {
-    self.filesystem = filesystem
+    self.watches = watches
     self.path = path
     self.caller = caller
     self.isRecursive = recursive
     self.id = id
-    self.names = WatchedNames(root: directory, at: path, in: filesystem.sectors.generation)
+    self.names = WatchedNames(root: directory, at: path, in: watches.core.sectors.generation)
   }
 
   /// Whether the changes of an inode concern this watch.
@@ -80,8 +81,8 @@ struct DirectoryWatch: Sendable {
     guard let path = self.names.path(of: directory) else { return .closed }
     do throws(FilesystemError) {
       // Retry if the directory changes between reading its record and its sectors.
-      return try await self.filesystem.retryingConflicts { () throws(FilesystemError) -> Listing? in
-        let (state, known) = try await self.filesystem.listableDirectory(
+      return try await Retry.onConflict { () throws(FilesystemError) -> Listing? in
+        let (state, known) = try await self.watches.listableDirectory(
           directory == self.names.root ? FileReference(path) : FileReference(path, .init(directory)), for: self.caller)
         guard known.record.fileID == directory else { throw .notFound }
         if let version, known.record.content.part.version <= version { return .names(known.record, []) }
@@ -124,7 +125,7 @@ struct DirectoryWatch: Sendable {
       case .unwatched: self.reportUnwatched(directory, into: &events)
       case .names(let record, let entries):
         let (added, _) = self.names.setNames(of: directory, to: entries, at: record.content.part.version)
-        try self.filesystem.watches.setNameCount(self.names.count, of: self.id)
+        try self.watches.table.setNameCount(self.names.count, of: self.id)
         for change in added {
           if reportsNames { events.append(try await self.event(.created, change)) }
           guard self.isRecursive, change.inode.type == .directory else { continue }
@@ -168,7 +169,7 @@ struct DirectoryWatch: Sendable {
       }
     }
     let known = try await self.reportNames(&results)
-    try self.filesystem.watches.setNameCount(self.names.count, of: self.id)
+    try self.watches.table.setNameCount(self.names.count, of: self.id)
     for change in changes where !known.contains(change.fileID) { try await self.reportContents(change, &results) }
     return results.events
   }

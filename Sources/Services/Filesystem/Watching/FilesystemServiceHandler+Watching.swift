@@ -19,11 +19,11 @@ extension FilesystemServiceHandler {
     guard wait <= WatchLimits.waitMax else { throw FilesystemError.invalid(field: "wait_ms") }
     // Our client library watches at the leader, which learns of changes first. Plain gRPC clients may call any member.
     if context.requiresLeader, !request.anyMember { try await self.filesystem.requireLeading() }
-    let options = Filesystem.WatchRequest(
+    let options = WatchRequest(
       path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait)
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
-        try await self.filesystem.watch(
+        try await self.parts.watches.watch(
           options, for: caller, confirm: { _ = try self.caller(context) },
           report: { try await response.write($0.message) })
       }

@@ -12,7 +12,7 @@ internal import Transport
 /// Followers wait longer, so that the work is mostly done once; doing it twice is harmless.
 struct MarkedInodeCleanup: ServiceLifecycle.Service {
   let cluster: SectorCluster
-  let filesystem: Filesystem
+  let filesystem: FilesystemParts
   let logger: Logger
 
   private static let interval = Duration.seconds(5)
@@ -46,7 +46,7 @@ struct MarkedInodeCleanup: ServiceLifecycle.Service {
         let isLeader = self.cluster.replica.leader == self.cluster.replica.member
         let age = isLeader ? Self.age : Self.cleanupAgeOnFollowers
         do {
-          let done = try await self.filesystem.cleanUpMarkedInodes(
+          let done = try await self.filesystem.collector.cleanUpMarkedInodes(
             &round, stepsOlderThan: age, uploadsOlderThan: Self.uploadAgeFactor * age)
           if done.settled > 0 { self.logger.info("settled unfinished names", metadata: ["count": "\(done.settled)"]) }
           if done.removed > 0 { self.logger.info("removed unfinished files", metadata: ["count": "\(done.removed)"]) }

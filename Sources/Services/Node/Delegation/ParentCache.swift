@@ -18,9 +18,9 @@ struct ParentCache: Sendable {
   let logger: Logger
 
   /// Passes the copies of an earlier run to a filesystem service, if they verify.
-  func restore(to filesystem: Filesystem) async {
+  func restore(to filesystem: FilesystemParts) async {
     guard let copies = await self.read() else { return }
-    do { try filesystem.restore(copies) } catch { self.warn("\(error)") }
+    do { try filesystem.core.restore(copies) } catch { self.warn("\(error)") }
   }
 
   /// The copies of an earlier run; nil when there are none, or they do not verify.
@@ -66,8 +66,8 @@ struct ParentCache: Sendable {
   /// Stores the present copies, if they have changed.
   ///
   /// - Parameter written: the copies that this run stored last; nil before the first call.
-  func write(_ filesystem: Filesystem, after written: inout PersistedAncestors?) async {
-    await self.write(await filesystem.fetchAncestorsToPersist(), after: &written)
+  func write(_ filesystem: FilesystemParts, after written: inout PersistedAncestors?) async {
+    await self.write(await filesystem.core.fetchAncestorsToPersist(), after: &written)
   }
 
   /// Stores copies, if they have changed.

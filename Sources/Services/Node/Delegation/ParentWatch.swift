@@ -13,7 +13,7 @@ internal import Trust
 struct ParentWatch: ServiceLifecycle.Service {
   let parent: ParentCluster
   let cluster: SectorCluster
-  let filesystem: Filesystem?
+  let filesystem: FilesystemParts?
   let ancestors: AncestorCache
   let processes: ProcessCache
   let copies: ParentCache
@@ -31,7 +31,7 @@ struct ParentWatch: ServiceLifecycle.Service {
       var round = 0
       var written: PersistedAncestors?
       while !Task.isCancelled {
-        await self.filesystem?.refreshAncestorsIfUsed()
+        await self.filesystem?.core.refreshAncestorsIfUsed()
         if round % Self.roundsPerProcessUpdate == 0 {
           if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
             await self.processes.updateProcesses(in: cluster.path, asking: volume)

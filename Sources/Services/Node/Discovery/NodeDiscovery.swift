@@ -29,7 +29,7 @@ struct NodeDiscovery: Sendable {
   ///   - parent: the parent cluster; nil in the root's.
   ///   - ancestors: the records of the home and the directories above it; nil in the root's cluster.
   init(
-    _ cluster: SectorCluster, _ filesystem: Filesystem?, _ network: NodeNetwork, parent: ParentCluster?,
+    _ cluster: SectorCluster, _ filesystem: FilesystemParts?, _ network: NodeNetwork, parent: ParentCluster?,
     ancestors: AncestorCache?
   ) {
     let answers = MemberCluster(cluster)
@@ -45,19 +45,20 @@ struct NodeDiscovery: Sendable {
 
   /// Makes the discovery of a gateway.
   init(
-    _ cluster: GatewayCluster, _ verifier: ChainVerifier, _ filesystem: Filesystem, _ network: NodeNetwork,
+    _ cluster: GatewayCluster, _ verifier: ChainVerifier, _ filesystem: FilesystemParts, _ network: NodeNetwork,
     parent: TreePath?
   ) {
     let (known, directory) = (network.knownProcesses, cluster.volume.directory)
     self.init(
       cluster, own: cluster, remotePrincipals: cluster.remotePrincipals, verifier, filesystem, network,
       members: { known.redirect(to: directory, hosting: .sector) }, parent: parent,
-      Operators(home: cluster.home) { () async throws(FilesystemError) in try await filesystem.knownOwners() })
+      Operators(home: cluster.home) { () async throws(FilesystemError) in try await filesystem.core.knownOwners() })
   }
 
   private init(
     _ cluster: any AnsweringCluster, own: any OwnCluster, remotePrincipals: RemotePrincipals, _ verifier: ChainVerifier,
-    _ filesystem: Filesystem?, _ network: NodeNetwork, members: @escaping @Sendable () -> Redirect?, parent: TreePath?,
+    _ filesystem: FilesystemParts?, _ network: NodeNetwork, members: @escaping @Sendable () -> Redirect?,
+    parent: TreePath?,
     _ operators: Operators
   ) {
     self.principals = cluster

@@ -29,7 +29,7 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
       var round = 0
       var written: PersistedAncestors?
       while !Task.isCancelled {
-        await parts.filesystem.refreshAncestorsIfUsed()
+        await parts.filesystem.core.refreshAncestorsIfUsed()
         if round % Self.roundsPerProcessUpdate == 0 {
           await parts.processes.updateProcesses(in: home.cluster.path, asking: parts.cluster.volume)
           if let parent = parts.parent, let directory = home.parentClusterDirectory,
@@ -38,7 +38,7 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
             await parts.processes.updateProcesses(in: directory, asking: volume)
           }
           // Refresh the records even without calls, so that the copies on the disk stay up to date.
-          if parts.parent != nil { try? await parts.filesystem.refreshAncestors() }
+          if parts.parent != nil { try? await parts.filesystem.core.refreshAncestors() }
         }
         if round % Self.roundsPerHomeCheck == 0 { await self.restartIfClusterChanged() }
         if round % Self.roundsPerParentCacheWrite == 0 { await parts.copies?.write(parts.filesystem, after: &written) }

@@ -29,7 +29,7 @@ extension Node {
   struct GatewayComponents: Sendable {
     let home: GatewayHome
     let cluster: GatewayCluster
-    let filesystem: Filesystem
+    let filesystem: FilesystemParts
     /// Nil for the root directory.
     let parent: ParentCluster?
     let processes: ProcessCache
@@ -78,7 +78,7 @@ extension Node {
     let cluster = GatewayCluster(
       home: home.path, volume: remote, remotePrincipals: remotePrincipals, identity: identity.credential)
     let (known, parent) = (network.knownProcesses, home.parentClusterDirectory)
-    let filesystem = try await Filesystem(
+    let filesystem = try await FilesystemParts(
       gatewayTo: remote, signatures: network.volumes.signatures, identity: identity.credential, keys: identity.keys,
       pool: context.pool, home: key, volumes: network.volumes,
       neighbours: RemoteLookups(
@@ -103,7 +103,7 @@ extension Node {
       parts.cluster, ChainVerifier(root: context.identity.root), parts.filesystem, context.network,
       parent: parts.home.parentClusterDirectory)
     let needs = ConnectionPriorities(
-      isMember: { _ in false }, owners: { [files = parts.filesystem] in await files.ownersWithReservedCapacity() })
+      isMember: { _ in false }, owners: { [files = parts.filesystem.core] in await files.ownersWithReservedCapacity() })
     let clients = self.clientFacingComponents(
       context, discovery, parts.filesystem, sectors: nil, needs: needs,
       marks: { [remotePrincipals = parts.cluster.remotePrincipals] in remotePrincipals.remotePrincipal(at: $0)?.services

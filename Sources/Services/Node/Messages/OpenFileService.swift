@@ -27,7 +27,7 @@ extension NodeNetwork {
   ///
   /// - Parameter revocation: finds removed principals, whose files are closed.
   func makeOpenFiles(
-    of filesystem: Filesystem, in runtime: ActorRuntime, _ revocation: RevocationCheck
+    of filesystem: FilesystemParts, in runtime: ActorRuntime, _ revocation: RevocationCheck
   ) -> OpenFiles {
     OpenFiles(
       filesystem, in: runtime, findEnded: { process, actors in await self.findEndedActors(actors, at: process) },

@@ -28,7 +28,7 @@ struct NodeMetrics: Sendable {
   /// Nil in a gateway, and while the process waits to become a member.
   let cluster: SectorCluster?
   /// Nil in a process without the filesystem service.
-  let filesystem: Filesystem?
+  let filesystem: FilesystemParts?
   /// Nil in a process without a store.
   let scrub: ScrubKeeper?
   /// Nil when tracing is off.
@@ -143,12 +143,12 @@ struct NodeMetrics: Sendable {
     return families
   }
 
-  private func directoryFamilies(_ filesystem: Filesystem) -> [MetricFamily] {
+  private func directoryFamilies(_ filesystem: FilesystemParts) -> [MetricFamily] {
     [
       MetricFamily(
         "blocktree_directory_sectors_read_total", .counter,
         help: "Sectors of directories that the filesystem service has read because they were not cached.",
-        .integer(filesystem.directorySectorCountRead))
+        .integer(filesystem.core.directorySectorCountRead))
     ]
   }
 

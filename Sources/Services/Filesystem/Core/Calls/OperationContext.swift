@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+package import Sectors
+package import Trust
+
+/// The caller of an operation, and the operation's id.
+package struct OperationContext: Sendable {
+  package let caller: CallerIdentity
+  package var operation: OperationID?
+  /// Identifies the request, if it has an operation id.
+  var fingerprint: RequestFingerprint?
+  /// The holder of leases that has forgotten the names in this request; nil for none.
+  package var leaseHolder: LeaseHolderID?
+  /// Whether no earlier attempt of the operation can have been applied.
+  package var isFirstAttempt = false
+  /// Which replaced files go to the trash.
+  package var replacementTrashPolicy = TrashPolicy.nothing
+  /// Seconds for which removed and replaced files are kept where no directory has a rule of its own.
+  package var defaultSecondsInTrash: UInt32 = 0
+  /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
+  /// request comes from a program that does not know about the trash.
+  package var minimumAgeForTrash: UInt32 = 0
+  /// Whether a removal deletes a file that the trash cannot take, instead of failing.
+  package var prefersTrash: Bool = false
+  /// Whether a removal that deletes a file also deletes its former versions.
+  package var deletesVersions: Bool = false
+  /// An item in the trash that uploads with this context must not displace, because it is being restored.
+  package var protectedFile: FileID?
+
+  package init(caller: CallerIdentity, operation: OperationID? = nil) {
+    self.caller = caller
+    self.operation = operation
+  }
+
+  /// The context of a request that names this file by the address of an opening.
+  func about(_ file: FileID) -> OperationContext {
+    var context = self
+    context.fingerprint?.add(file)
+    return context
+  }
+
+  /// The principal that writes. Throws for anonymous callers, who may not write.
+  func writingPrincipal() throws(FilesystemError) -> TreePath {
+    guard let path = self.caller.path else { throw .permissionDenied }
+    return path
+  }
+
+  var identifiedOperation: IdentifiedOperation? {
+    guard let operation = self.operation, let path = self.caller.path else { return nil }
+    return IdentifiedOperation(id: operation, principal: path, request: self.fingerprint)
+  }
+}

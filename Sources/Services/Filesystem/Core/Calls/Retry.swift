@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Support
+internal import Sectors
+
+/// All retries of the filesystem service. Each cause is retried where the data is known that must be read again. The
+/// retries of one operation share a `RetryBudget`. Only the waits for locks are limited by time alone.
+enum Retry {
+  /// Runs `body`, and runs it again while it returns nil, because another change has interfered.
+  ///
+  /// The first retries need no pause, because each one means that another change has completed. When the budget is used
+  /// up, this throws `contended`, and the client must retry.
+  static func whileNil<Result>(
+    _ body: () async throws(FilesystemError) -> Result?
+  ) async throws(FilesystemError) -> Result {
+    // Nearly all operations end here, and need no budget.
+    if let result = try await body() { return result }
+    return try await RetryBudget.share { budget async throws(FilesystemError) -> Result in
+      while await budget.beginRetry() {
+        if let result = try await body() { return result }
+      }
+      throw .contended
+    }
+  }
+
+  /// Runs `body`, and runs it again while it returns nil or throws a conflict.
+  ///
+  /// Use this for conflicts with other writers, in this process or another one. The sector service reports a conflict
+  /// once the other change can be read. Retry here: this layer knows what the change depends on, so the path need not
+  /// be resolved again.
+  static func onConflict<Result>(
+    _ body: () async throws(FilesystemError) -> Result?
+  ) async throws(FilesystemError) -> Result {
+    try await Retry.whileNil { () async throws(FilesystemError) -> Result? in
+      do throws(FilesystemError) { return try await body() } catch {
+        guard error.isConflict else { throw error }
+        return nil
+      }
+    }
+  }
+
+  /// Runs `body`, a change to an open file, and runs it again while it meets other changes or a change of leaders. The
+  /// client cannot use another process for an open file, and a program in a mounted folder would get EBUSY.
+  static func whileBusy<Value>(
+    _ body: () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    try await RetryBudget.begin(retriesMax: RetryBudget.openFileRetriesMax) { () async throws(FilesystemError) in
+      try await Self.retrying(with: .whileBusy, body) { $0.isTemporary }
+    }
+  }
+
+  /// Runs `body`, which stores a piece of an upload, and runs it again for some seconds while no process can be reached
+  /// that stores it, for example because the only one restarts. The client may be unable to send its data again.
+  static func whileUnreachable<Value>(
+    _ body: () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    try await Self.retrying(with: .whileUnreachable, body) { error in
+      if case .sector(.unreachable) = error { true } else { false }
+    }
+  }
+
+  /// Runs `body`, a commit, and runs it again while `makeRoom` returns true for its error.
+  ///
+  /// Retry here, because some callers do not retry, such as a long upload.
+  static func withRoom<Value>(
+    _ body: () async throws(FilesystemError) -> Value, makeRoom: (FilesystemError) async -> Bool
+  ) async throws(FilesystemError) -> Value {
+    try await RetryBudget.share { budget async throws(FilesystemError) in
+      try await Self.repeating(body) { error in
+        guard await makeRoom(error) else { return false }
+        return await budget.beginRetry()
+      }
+    }
+  }
+
+  /// Runs `body`, a read that needs the leader, and runs it again until an election has ended, if this task waits for
+  /// elections.
+  ///
+  /// The whole wait takes one retry from the budget. If each poll took one, an election would leave none for conflicts.
+  static func duringElection<Value>(
+    _ body: () async throws(SectorError) -> Value
+  ) async throws(SectorError) -> Value {
+    var pauses = RetryPauses.duringElection
+    var hasTakenRetry = false
+    let start = ContinuousClock.now
+    return try await Self.repeating(body) { error in
+      guard case .notLeader = error, WriteForwardingVolume.waitsForLeader,
+        let pause = pauses.next(elapsed: .now - start)
+      else { return false }
+      defer { hasTakenRetry = true }
+      if !hasTakenRetry, let budget = RetryBudget.current { return await budget.beginRetry(after: pause) }
+      return (try? await Task.sleep(for: pause)) != nil
+    }
+  }
+
+  /// Runs `body`, and runs it again while it throws an error that `isLocked` accepts. Throws the last error.
+  ///
+  /// This takes nothing from the budget: the caller has asked to wait for a certain time.
+  ///
+  /// - Parameter now: the clock for the timeout of `pauses`.
+  static func waitingForLocks<Value, Failure: Error>(
+    with pauses: RetryPauses, now: () -> ContinuousClock.Instant = { .now }, _ body: () async throws(Failure) -> Value,
+    while isLocked: (Failure) -> Bool
+  ) async throws(Failure) -> Value {
+    var pauses = pauses
+    let start = now()
+    return try await Self.repeating(body) { error in
+      guard isLocked(error), let pause = pauses.next(elapsed: now() - start) else { return false }
+      return (try? await Task.sleep(for: pause)) != nil
+    }
+  }
+
+  /// Runs `body` again after growing pauses while it throws an error that `isTemporary` accepts. Throws the last error.
+  private static func retrying<Value>(
+    with pauses: RetryPauses, _ body: () async throws(FilesystemError) -> Value,
+    while isTemporary: (FilesystemError) -> Bool
+  ) async throws(FilesystemError) -> Value {
+    try await RetryBudget.share { budget async throws(FilesystemError) in
+      var pauses = pauses
+      let start = ContinuousClock.now
+      return try await Self.repeating(body) { error in
+        guard isTemporary(error), let pause = pauses.next(elapsed: .now - start) else { return false }
+        return await budget.beginRetry(after: pause)
+      }
+    }
+  }
+
+  /// Runs `body` until it succeeds, or until `prepareRetry` returns false for its error. Throws that error.
+  private static func repeating<Value, Failure: Error>(
+    _ body: () async throws(Failure) -> Value, while prepareRetry: (Failure) async -> Bool
+  ) async throws(Failure) -> Value {
+    while true {
+      do throws(Failure) { return try await body() } catch {
+        guard await prepareRetry(error) else { throw error }
+      }
+    }
+  }
+}
+
+/// The pauses between attempts that wait for another process. Each one is twice as long as the one before, up to
+/// a limit.
+struct RetryPauses: Sendable {
+  private var backoff: Backoff
+  private let timeout: Duration
+
+  /// For changes to open files. A change of leaders takes less than a second.
+  static let whileBusy = RetryPauses(
+    backoff: Backoff(from: .milliseconds(10), to: .milliseconds(160)), timeout: .seconds(5))
+
+  /// For pieces of uploads: at most 8 attempts, so that a process has about ten seconds to restart.
+  static let whileUnreachable = RetryPauses(
+    backoff: Backoff(from: .milliseconds(250), to: .seconds(2)), timeout: .seconds(10))
+
+  /// For reads. An election takes less than a second. If it takes longer, this process or most of its cluster is
+  /// disconnected.
+  static let duringElection = RetryPauses(
+    backoff: Backoff(from: .milliseconds(10), to: .milliseconds(10)), timeout: .seconds(3))
+
+  /// For retiring a frozen cluster, which must wait until its locks have expired: their lease, plus some time to retry.
+  static let untilLocksExpire = RetryPauses(
+    backoff: Backoff(from: .milliseconds(200), to: .milliseconds(200)), timeout: LockLimits.lease + .seconds(5))
+
+  /// For a caller that waits for a conflicting lock to be released.
+  static func whileLocked(timeout: Duration) -> RetryPauses {
+    RetryPauses(backoff: Backoff(from: .milliseconds(10), to: .milliseconds(160)), timeout: timeout)
+  }
+
+  /// The next pause; nil if the next attempt would begin after the timeout.
+  ///
+  /// - Parameter elapsed: the time since the first attempt began.
+  mutating func next(elapsed: Duration) -> Duration? {
+    elapsed + self.backoff.pause < self.timeout ? self.backoff.next() : nil
+  }
+}
+
+extension FilesystemError {
+  /// Whether nothing was done, and a retry may succeed soon.
+  fileprivate var isTemporary: Bool {
+    switch self {
+    case .contended, .keyOutdated, .keyStandsElsewhere, .sector(.busy), .sector(.conflict): true
+    default: false
+    }
+  }
+}

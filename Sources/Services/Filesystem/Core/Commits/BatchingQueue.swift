@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import DequeModule
+private import Synchronization
+
+/// Combines requests that change the same resource. One task at a time takes the pending requests of the waiting tasks,
+/// performs them as a batch, and returns each result to its task. So concurrent writes to a directory share commits,
+/// and the queue needs no task of its own.
+///
+/// Turns are in order of arrival. Cancelling a waiting task does not remove its request.
+final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
+  /// The result of waiting.
+  private enum Turn: Sendable {
+    /// This task must perform its own request and a batch of others.
+    case lead
+    /// Another task has performed the request.
+    case done(Response)
+  }
+
+  private struct Waiting: Sendable {
+    /// Nil for a task that needs exclusive access.
+    let request: Request?
+    let continuation: CheckedContinuation<Turn, Never>
+  }
+
+  private struct State {
+    var isBusy = false
+    var waiting: Deque<Waiting> = []
+  }
+
+  private let state = Mutex(State())
+  private let requestsPerBatchMax: Int
+
+  /// - Parameter batchCountMax: the largest number of requests in a batch.
+  init(batchCountMax: Int) { self.requestsPerBatchMax = batchCountMax }
+
+  /// Performs a request, in this task or in another one.
+  ///
+  /// - Parameter work: performs a batch and returns one response for each request, in order.
+  func submit(_ request: Request, work: ([Request]) async -> [Response]) async -> Response {
+    switch await self.waitForTurn(request) {
+    case .done(let response): return response
+    case .lead: break
+    }
+    let others = self.takeBatch()
+    let responses = await work([request] + others.compactMap(\.request))
+    assert(responses.count == others.count + 1)
+    for (waiting, response) in zip(others, responses.dropFirst()) {
+      waiting.continuation.resume(returning: .done(response))
+    }
+    self.resumeNextTask()
+    return responses[0]
+  }
+
+  /// Runs `work` with exclusive access: no request is performed at the same time.
+  func runExclusively<Result, Failure>(_ work: () async throws(Failure) -> Result) async throws(Failure) -> Result {
+    _ = await self.waitForTurn(nil)
+    defer { self.resumeNextTask() }
+    return try await work()
+  }
+
+  private func waitForTurn(_ request: Request?) async -> Turn {
+    let leadsAtOnce = self.state.withLock { state in
+      if state.isBusy { return false }
+      state.isBusy = true
+      return true
+    }
+    if leadsAtOnce { return .lead }
+    return await withCheckedContinuation { continuation in
+      let leads = self.state.withLock { state in
+        if !state.isBusy {
+          state.isBusy = true
+          return true
+        }
+        state.waiting.append(Waiting(request: request, continuation: continuation))
+        return false
+      }
+      if leads { continuation.resume(returning: .lead) }
+    }
+  }
+
+  private func takeBatch() -> [Waiting] {
+    self.state.withLock { state in
+      var taken: [Waiting] = []
+      while taken.count < self.requestsPerBatchMax - 1, let next = state.waiting.first, next.request != nil {
+        taken.append(next)
+        state.waiting.removeFirst()
+      }
+      return taken
+    }
+  }
+
+  private func resumeNextTask() {
+    let next = self.state.withLock { state -> Waiting? in
+      guard let next = state.waiting.popFirst() else {
+        state.isBusy = false
+        return nil
+      }
+      return next
+    }
+    next?.continuation.resume(returning: .lead)
+  }
+}

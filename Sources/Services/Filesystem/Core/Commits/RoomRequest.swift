@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+/// Says which items in the trash a change may displace if it does not fit.
+struct RoomRequest: Sendable {
+  enum Reach: Hashable, Sendable {
+    case nothing
+    /// For a part of a write of unknown length, which may be refused in the end.
+    case ownItems
+    case allItems
+  }
+
+  /// The upload that a change is part of.
+  struct UploadPart: Sendable {
+    let file: FileID
+    let directory: InodeState
+    /// The name whose file the upload replaces; nil if it replaces none.
+    let replacedName: PathComponent?
+    /// Bytes that later commits will add, as far as they are known.
+    let remainingByteCount: UInt64
+    /// Whether the upload fails if the replaced file cannot be kept.
+    let mustKeepReplacedFile: Bool
+  }
+
+  /// The principal whose items go first.
+  let writer: TreePath?
+  var reach: Reach
+  /// Inodes that must stay, together with removed directories that contain them.
+  var protectedFiles: Set<FileID> = []
+  var upload: UploadPart?
+}

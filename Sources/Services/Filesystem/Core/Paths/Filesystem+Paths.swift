@@ -1,0 +1,530 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import Sectors
+internal import Traces
+internal import Transport
+package import Trust
+
+/// The result of resolving a path.
+struct ResolvedPath: Sendable {
+  /// The directory that holds the last component; nil for the home.
+  var parentWithinHome: InodeState?
+  /// The last component. Nil if the path leads to the home, or if a symbolic link leads back to a directory that was
+  /// already passed.
+  var nameWithinHome: PathComponent?
+  /// The file at the path; nil when it does not exist.
+  var found: Found?
+  /// Whether the caller may pass all directories on the way. If not, the caller can still reach files that grant it a
+  /// permission of its own. For all other names, path resolution throws the same error, whether they exist or not.
+  var access: Access
+  /// The directories from the home to the parent; for the home itself, only the home.
+  var way: [InodeState]
+  /// The path with all symbolic links on the way resolved.
+  var path: TreePath
+  /// Whether the caller has the key of a directory on the way, and this key opens the file.
+  var callerHoldsKey = false
+  /// The first entry on the way whose key is compromised.
+  var firstCompromisedEntry: CompromisedEntry?
+  /// Whether the key in the entry of the found file is compromised.
+  var isFoundKeyCompromised = false
+  /// The name of the parent directory, for `Edit.requireSameName(_:_:)`.
+  var parentName: FoundDirectoryName?
+
+  /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
+  var directories: [FileID] { self.way.map(\.fileID) }
+
+  /// Whether a reference to a name has led here without a symbolic link.
+  func isNamedDirectly(by reference: FileReference) -> Bool {
+    guard let known = reference.fileByID else { return self.path == reference.path }
+    return known.file == self.parentWithinHome?.fileID && known.name == self.nameWithinHome
+  }
+
+  struct Found: Sendable {
+    var state: InodeState
+    var entry: DirectoryEntry?
+  }
+}
+
+extension Filesystem {
+  /// Resolves a path. Follows symbolic links on the way and, with `follow`, as the last component.
+  ///
+  /// - Parameters:
+  ///   - entersLastEvenIfDelegated: whether to look into the last directory although another cluster serves it.
+  ///     Used for files that the parent cluster stores, such as credentials.
+  ///   - needsMember: whether the operation needs a member of the cluster. If a directory has only gateways, this
+  ///     process resolves the path itself instead of redirecting to them.
+  ///   - keys: which compromised keys to replace before the path is returned.
+  /// - Throws: `notFound` when a directory on the way does not exist; `permissionDenied` when the caller may not know
+  ///   that, and for anonymous callers as soon as a directory on the way does not let everyone read it.
+  func resolvedPath(
+    of name: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool,
+    entersLastEvenIfDelegated: Bool = false,
+    needsMember: Bool = false, rotating keys: PathKeysToRotate = .none
+  ) async throws(FilesystemError) -> ResolvedPath {
+    let walk = WalkOptions(
+      caller: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated, needsMember: needsMember)
+    return try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedPath? in
+      try await self.attemptResolution(of: name.fileReference, walk, rotating: keys)
+    }
+  }
+
+  /// Resolves a path and replaces compromised keys on the way. Returns nil when another change has interfered.
+  private func attemptResolution(
+    of file: FileReference, _ walk: WalkOptions, rotating keys: PathKeysToRotate
+  ) async throws(FilesystemError) -> ResolvedPath? {
+    RecordedSpan.current?.notePathIfEnabled("\(file.path)")
+    // Replace keys from the top down: after a directory's key is replaced, the keys in its entries are compromised,
+    // too. These rounds are no retries, because each one replaces a key.
+    for _ in 0..<TreePath.byteCountMax {
+      let resolved = try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
+        try await self.attemptResolution(of: file, walk)
+      }
+      guard let place = resolved, let compromised = self.firstEntryToRotate(at: place, keys) else { return resolved }
+      guard try await self.hooks.replaceKey(of: compromised, in: self) else { return nil }
+    }
+    return nil
+  }
+
+  /// Which compromised keys to replace before a path is used.
+  enum PathKeysToRotate: Sendable {
+    /// None, because the caller adds no entry and writes no content.
+    case none
+    /// Those of the directories on the way, because an entry will be added to the last one.
+    case ofDirectories
+    /// Those of the directories on the way and of the file, because the file will be written.
+    case ofDirectoriesAndFile
+  }
+
+  private func firstEntryToRotate(at place: ResolvedPath, _ keys: PathKeysToRotate) -> CompromisedEntry? {
+    switch keys {
+    case .none: return nil
+    case .ofDirectories: return place.firstCompromisedEntry
+    case .ofDirectoriesAndFile:
+      if let compromised = place.firstCompromisedEntry { return compromised }
+      guard place.isFoundKeyCompromised, let parent = place.parentWithinHome, let entry = place.found?.entry else {
+        return nil
+      }
+      return CompromisedEntry(directory: parent, name: entry.name)
+    }
+  }
+
+  /// Resolves a path once. Returns nil when something on the way was removed meanwhile, and possibly replaced.
+  func attemptResolution(
+    of path: TreePath, _ walk: WalkOptions, _ expectedTarget: inout ExpectedTarget
+  ) async throws(FilesystemError) -> ResolvedPath? {
+    let (caller, needsMember) = (walk.caller, walk.needsMember)
+    try await self.requireNoPendingSwitchOver()
+    // Only the processes that serve a path can check permissions for it.
+    guard self.home.path.isSameOrAncestor(of: path) else { throw self.parentRedirection(upTo: nil) }
+    var way = PathWalk(
+      path, root: self.homeDirectory, home: self.home.path, isReached: try await self.mayReachHome(caller),
+      isUnlimited: expectedTarget.known != nil)
+    if self.holdsAncestorReadcap(caller) { way.setCallerHoldsKey() }
+    /// The entry of the current directory, and the directory that holds the entry.
+    var step: (parent: InodeState, entry: DirectoryEntry)?
+    /// Whether the caller may pass all directories that lead to the symbolic links followed so far.
+    var mayFollow = true
+    /// Checks the permissions of the current directory.
+    func pass(_ record: InodeRecord, _ mayPass: inout Bool) throws(FilesystemError) -> (
+      mayKnowNames: Bool, isLetIn: Bool
+    ) {
+      let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
+      if self.holdsReadcap(caller, record) {
+        // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
+        way.setCallerHoldsKey()
+        let rules = record.attributes.part.rules
+        mayPass =
+          mayFollow
+          && (mayPass ? rules : rules.belowClosedDirectory).permits(needed, caller: caller)
+      } else if !self.permits(needed, record, caller) {
+        if caller == .anonymous { throw .permissionDenied }
+        mayPass = false
+      }
+      let mayKnowNames = mayPass || way.callerHoldsKey
+      // A caller with a permission of its own for this directory may know the names in it.
+      return (mayKnowNames, mayKnowNames || self.hasCallerSpecificPermission(needed, record, caller))
+    }
+    func follow(_ target: [UInt8]?, mayKnowNames: Bool) throws(FilesystemError) {
+      (mayFollow, step) = (mayKnowNames, nil)
+      guard let outside = try way.follow(target) else { return }
+      // Do not reveal the target of a link that lies in a directory closed to the caller.
+      throw mayKnowNames ? self.parentRedirection(upTo: try Self.path(outside)) : .permissionDenied
+    }
+    while true {
+      let directory = way.directory
+      var mayPass = mayFollow && way.mayReachDirectory
+      let (names, isLast) = (way.position.names, way.position.isAtLastName)
+      if way.position.willAscend {
+        guard let record = try await self.newestVersionOrStaleHome(directory)?.known.record else {
+          if let step { try await self.requireEntryRemoved(step.entry, from: step.parent) }
+          return nil
+        }
+        // The path in a redirect cannot contain "..". So the names that another cluster serves are not looked up.
+        if names.isEmpty || directory.key == nil || self.isServedElsewhere(record) {
+          let (mayKnowNames, isLetIn) = try pass(record, &mayPass)
+          guard isLetIn else { throw .permissionDenied }
+          try follow(nil, mayKnowNames: mayKnowNames)
+          continue
+        }
+      }
+      guard let name = names.first else {
+        if caller == .anonymous { try await self.requireReadableByEveryone(directory) }
+        // The path leads to the home. Its entry is in the directory above, so check that directory as the parent.
+        if let above = self.ancestors.ancestorRecords?.first, way.directories.count == 1 {
+          try expectedTarget.checkParent(above.fileID, mayKnowNames: true)
+        }
+        return ResolvedPath(
+          parentWithinHome: way.directories.dropLast().last, nameWithinHome: nil,
+          found: .init(state: directory, entry: nil),
+          access: mayPass ? .open : .belowClosedDirectory, way: way.directories, path: try way.path(),
+          callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry)
+      }
+      if directory.key == nil {
+        try await self.redirectForMissingKey(
+          directory, at: way, then: Array(names), for: caller, mayPass, needsMember: needsMember)
+      }
+      guard let looked = try await self.recordAndEntry(for: name, in: directory) else {
+        if let step, step.entry.fileID == directory.fileID {
+          try await self.requireEntryRemoved(step.entry, from: step.parent)
+        }
+        return nil
+      }
+      expectedTarget.recordServingGeneration(looked.record)
+      let parentName = FoundDirectoryName(
+        linksVersion: looked.record.links.part.version,
+        name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
+      let (mayKnowNames, isLetIn) = try pass(looked.record, &mayPass)
+      if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
+      // The directory was delegated since the check above.
+      if way.position.willAscend, self.isServedElsewhere(looked.record) { return nil }
+      // Credential files are stored where the directory itself is stored, so do not redirect for them.
+      if !isLast || !walk.entersLastEvenIfDelegated {
+        if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
+          throw .permissionDenied
+        }
+        try await self.redirectIfServedElsewhere(
+          looked.record, at: way, then: names, asked: expectedTarget.isNamed ? path : nil,
+          needsMember: needsMember)
+      }
+      guard let entry = looked.entry else {
+        if !mayKnowNames { throw .permissionDenied }
+        guard isLast else { throw .notFound }
+        return ResolvedPath(
+          parentWithinHome: directory, nameWithinHome: name, found: nil,
+          access: mayPass ? .open : .belowClosedDirectory,
+          way: way.directories, path: try way.path(name),
+          callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
+          parentName: parentName)
+      }
+      try await self.requireNotDrainStaging(entry, in: directory, for: caller)
+      let state = try await self.state(of: entry)
+      let isCompromised = entry.isCompromised(in: looked.record.content.part.keyEpoch)
+      switch entry.type {
+      case .directory where !isLast:
+        guard way.directories.count < TreePath.byteCountMax / 2 else { throw .loop }
+        way.enter(state, entry, isCompromised: isCompromised, isReached: mayPass)
+        step = (directory, entry)
+      case .symbolicLink where !isLast || walk.follow:
+        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
+          return nil
+        }
+        guard let target = try await self.symbolicLinkTargetIfPresent(of: state) else {
+          try await self.requireEntryRemoved(entry, from: directory)
+          return nil
+        }
+        try follow(target, mayKnowNames: mayKnowNames)
+      default:
+        guard isLast else { throw mayKnowNames ? .notDirectory : .permissionDenied }
+        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
+          return nil
+        }
+        return ResolvedPath(
+          parentWithinHome: directory, nameWithinHome: name, found: .init(state: state, entry: entry),
+          access: mayPass ? .open : .belowClosedDirectory,
+          way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
+          firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
+          parentName: parentName)
+      }
+    }
+  }
+
+  /// Requires that the caller owns the file, or has a permission of its own for it. For any other file in a closed
+  /// directory, this throws the same error as if the file did not exist.
+  ///
+  /// - Returns: false when the file was removed after its entry was read, and possibly replaced.
+  private func requireCallerSpecificPermission(
+    for state: InodeState, _ entry: DirectoryEntry, in directory: InodeState, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Bool {
+    guard let record = try await self.newestVersion(state)?.record else {
+      do throws(FilesystemError) { try await self.requireEntryRemoved(entry, from: directory) } catch {
+        // Do not reveal that the file is damaged.
+        if case .dataLoss = error { throw .permissionDenied }
+        throw error
+      }
+      return false
+    }
+    guard self.holdsReadcap(caller, record) || record.attributes.part.rules.isVisibleBelowClosedDirectory(to: caller)
+    else {
+      throw .permissionDenied
+    }
+    return true
+  }
+
+  /// Whether this very caller has a permission, not only everyone who can reach the directory.
+  private func hasCallerSpecificPermission(_ wanted: Permission, _ record: InodeRecord, _ caller: CallerIdentity)
+    -> Bool
+  {
+    caller != .anonymous
+      && record.attributes.part.rules.belowClosedDirectory.permits(wanted, caller: caller)
+  }
+
+  /// Requires that everyone may read a directory. Needed for a path that ends before any name was looked up in the
+  /// directory: only such a lookup checks the permission.
+  private func requireReadableByEveryone(_ directory: InodeState) async throws(FilesystemError) {
+    guard let record = try await self.newestVersionOrStaleHome(directory)?.known.record,
+      self.permits([.read, .execute], record, .anonymous)
+    else { throw .permissionDenied }
+  }
+
+  /// Throws the error for a directory whose key this process does not have: a redirect to the directory's own
+  /// processes, if any, otherwise `noKey`.
+  private func redirectForMissingKey(
+    _ directory: InodeState, at way: PathWalk, then names: [PathComponent], for caller: CallerIdentity, _ mayPass: Bool,
+    needsMember: Bool
+  ) async throws(FilesystemError) {
+    guard let known = try await self.newestVersion(directory) else { return }
+    let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
+    let isLetIn = mayPass && self.permits(needed, known.record, caller)
+    guard isLetIn || self.holdsReadcap(caller, known.record) else { throw .permissionDenied }
+    try await self.redirectIfServedElsewhere(
+      known.record, at: way.path(), then: Self.path(way.walkedComponents + names), needsMember: needsMember)
+    throw .noKey(directory.fileID)
+  }
+
+  /// Whether the caller has a readcap for a directory above the home that also opens the home.
+  private func holdsAncestorReadcap(_ caller: CallerIdentity) -> Bool {
+    guard !self.home.path.isRoot, caller != .anonymous, let home = self.ancestors.home,
+      let ancestors = self.ancestors.ancestorRecords
+    else { return false }
+    // From the home upwards, until a directory is cut off from its parent's key.
+    var isCutOff = home.attributes.part.isCutOff
+    for record in ancestors {
+      if isCutOff { return false }
+      if self.holdsReadcap(caller, record) { return true }
+      isCutOff = record.attributes.part.isCutOff
+    }
+    return false
+  }
+
+  private static func path(_ components: some Sequence<PathComponent>) throws(FilesystemError) -> TreePath {
+    do { return try TreePath(components) } catch { throw .invalidPath(error) }
+  }
+
+  // MARK: Other clusters
+
+  /// The error for a path outside this process's home: a redirect to the parent cluster.
+  ///
+  /// - Parameter resolvedPath: the path after following symbolic links, which the caller must request there; nil for
+  ///   the path in the request.
+  func parentRedirection(upTo resolvedPath: TreePath?) -> FilesystemError {
+    guard var redirection = self.remoteLookups.parent() else { return .parentUnreachable }
+    redirection.resolvedPath = resolvedPath
+    return .redirected(redirection)
+  }
+
+  /// Whether the caller may pass every directory above the home. An anonymous caller must also be permitted to read
+  /// them, and gets `permissionDenied` otherwise.
+  private func mayReachHome(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
+    if self.home.path.isRoot { return true }
+    let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
+    let mayPass = try await self.ancestorsPermit(needed, for: caller)
+    if !mayPass, caller == .anonymous { throw .permissionDenied }
+    return mayPass
+  }
+
+  private func isServedElsewhere(_ record: InodeRecord) -> Bool {
+    record.attributes.part.servedByGeneration != nil && record.fileID != self.home.fileID
+  }
+
+  /// Redirects to the processes of a directory that another cluster serves, if there are any. Remembers the directory,
+  /// because marks refer to it by id.
+  ///
+  /// - Parameters:
+  ///   - names: the remaining names below the directory.
+  ///   - asked: the path in the caller's request; nil if the path being resolved is not from the request.
+  private func redirectIfServedElsewhere(
+    _ record: InodeRecord, at way: PathWalk, then names: some Sequence<PathComponent>, asked: TreePath?,
+    needsMember: Bool
+  ) async throws(FilesystemError) {
+    guard record.attributes.part.servedByGeneration != nil, record.fileID != self.home.fileID else { return }
+    self.pendingCrossClusterInodes.addDelegated(directory: way.directory)
+    let path = try Self.path(way.walkedComponents + Array(names))
+    try await self.redirectIfServedElsewhere(
+      record, at: try way.path(), then: path == asked ? nil : path, needsMember: needsMember)
+  }
+
+  /// Redirects to the processes of a directory that another cluster serves, if there are any.
+  ///
+  /// - Parameters:
+  ///   - directory: the path of the directory with this record.
+  ///   - path: the path that the caller must request there; nil for the same path.
+  ///   - needsMember: whether only members of the cluster count, not gateways.
+  func redirectIfServedElsewhere(
+    _ record: InodeRecord, at directory: TreePath, then path: TreePath?, needsMember: Bool = false
+  ) async throws(FilesystemError) {
+    guard let generation = record.attributes.part.servedByGeneration, record.fileID != self.home.fileID else { return }
+    self.volumes.note(generation, serving: directory, record.fileID)
+    let processes = await self.processes(in: directory, record.fileID).filter { process in
+      process.services.contains(.filesystem) && (!needsMember || process.services.contains(.sector))
+    }
+    guard !processes.isEmpty else { return }
+    throw .redirected(Redirection(directory: directory, processes: processes, path: path))
+  }
+
+  /// The volume that stores new inodes named in a directory; nil when the directory was removed.
+  func volumeForChildrenIfPresent(of directory: InodeState) async throws(FilesystemError) -> (any Volume)? {
+    guard let known = try await self.newestVersion(directory) else { return nil }
+    return try await self.volumes.volume(
+      of: known.record.attributes.part.servedByGeneration ?? directory.fileID.generation)
+  }
+
+  /// Call this when the inode of an entry does not exist. Throws `dataLoss` if the entry still does.
+  func requireEntryRemoved(_ entry: DirectoryEntry, from parent: InodeState) async throws(FilesystemError) {
+    guard let present = try await self.newestEntry(entry.name, in: parent)?.entry, present.fileID == entry.fileID
+    else { return }
+    throw .dataLoss(entry.fileID, .missing)
+  }
+
+  /// The target of a symbolic link; nil when the link was removed.
+  func symbolicLinkTargetIfPresent(of state: InodeState) async throws(FilesystemError) -> [UInt8]? {
+    guard state.type == .symbolicLink else { throw .wrongType }
+    guard var known = try await self.newestVersion(state) else { return nil }
+    let content = known.record.content.part
+    guard content.size <= UInt64(RecordLimits.inlineContentByteCountMax) else { throw .dataLoss(state.fileID, .record) }
+    return try await self.content.read(
+      0..<content.size, of: content, tree: &known.tree, key: state.key, version: known.record.version)
+  }
+
+  /// An existing file at a resolved path, with its record.
+  typealias ResolvedFile = (place: ResolvedPath, state: InodeState, known: InodeState.VerifiedVersion, isStale: Bool)
+
+  /// Resolves an existing file and reads its record. Throws `notFound` or, to hide that, `permissionDenied`.
+  func resolveExistingFile(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
+    rotating keys: PathKeysToRotate = .none
+  ) async throws(FilesystemError) -> ResolvedFile {
+    try await self.retryingPathLookup { () throws(FilesystemError) -> ResolvedFile? in
+      try await self.attemptFileLookup(path, for: caller, follow: follow, needsMember: needsMember, rotating: keys)
+    }
+  }
+
+  /// One attempt of `resolveExistingFile`, for the body of ``retryingPathLookup(_:)``. Returns nil when the path must
+  /// be resolved again.
+  func attemptFileLookup(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
+    rotating keys: PathKeysToRotate = .none
+  ) async throws(FilesystemError) -> ResolvedFile? {
+    let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember)
+    guard let place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
+    guard let found = place.found else { throw .notFound }
+    try await self.hooks.requireAccess(at: place, for: caller, in: self)
+    if let (known, isStale) = try await self.newestVersionOrStaleHome(found.state) {
+      return (place, found.state, known, isStale)
+    }
+    if let parent = place.parentWithinHome, let entry = found.entry {
+      try await self.requireEntryRemoved(entry, from: parent)
+    }
+    return nil
+  }
+
+  /// Runs `body`. Returns nil if it throws `notFound` because one of the inodes in `states` was removed.
+  func nilIfRemoved<Result>(
+    _ states: [InodeState], _ body: () async throws(FilesystemError) -> Result
+  ) async throws(FilesystemError) -> Result? {
+    do throws(FilesystemError) { return try await body() } catch {
+      guard case .notFound = error else { throw error }
+      for state in states where try await self.newestRecord(state.fileID) == nil { return nil }
+      throw error
+    }
+  }
+
+  /// Resolves the directory and name for a new entry. The directory must exist.
+  func resolveParentAndName(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool,
+    entersLastEvenIfDelegated: Bool = false,
+    needsMember: Bool = false
+  ) async throws(FilesystemError) -> (parent: InodeState, name: PathComponent, place: ResolvedPath) {
+    let place = try await self.resolvedPath(
+      of: path, for: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated,
+      needsMember: needsMember, rotating: .ofDirectories)
+    // Having the key lets the caller see that the name is free, but not add an entry.
+    guard place.access == .open || place.found != nil else { throw .permissionDenied }
+    try Filesystem.requireOutsideTrash(place.path)
+    guard let parent = place.parentWithinHome, let name = place.nameWithinHome else {
+      // The parent cluster stores the entry of the home.
+      guard self.home.path.isRoot || place.path != self.home.path else { throw self.parentRedirection(upTo: nil) }
+      // The root directory has no name.
+      throw .alreadyExists
+    }
+    return (parent, name, place)
+  }
+
+  /// Runs `body`, which resolves paths, and runs it again while it returns nil or throws `keyOutdated`.
+  ///
+  /// Use this when a name may have changed: the file was removed, replaced or rekeyed after its path was resolved.
+  /// Retry here, because the layers below do not know the path. Conflicts between writers of a directory are retried by
+  /// ``onConflict(_:)``, without resolving the path again.
+  func retryingPathLookup<Result>(
+    _ body: () async throws(FilesystemError) -> Result?
+  ) async throws(FilesystemError) -> Result {
+    try await Retry.whileNil { () async throws(FilesystemError) -> Result? in
+      do throws(FilesystemError) { return try await body() } catch {
+        guard case .keyOutdated(let file) = error else { throw error }
+        self.names.forget(file)
+        return nil
+      }
+    }
+  }
+
+  /// Runs `body`, and runs it again when a key turns out to be outdated.
+  func retryingOutdatedKeys<Result>(
+    _ body: () async throws(FilesystemError) -> Result
+  ) async throws(FilesystemError) -> Result {
+    try await self.retryingPathLookup { () throws(FilesystemError) -> Result? in .some(try await body()) }
+  }
+
+  /// Describes a file.
+  package func stat(_ path: some FileReferenceConvertible, follow: Bool, for caller: CallerIdentity)
+    async throws(FilesystemError)
+    -> FileInfo
+  {
+    let place = try await self.resolveExistingFile(path, for: caller, follow: follow)
+    try self.requirePermission([], of: place.known.record, at: place.place, for: caller)
+    var info = self.info(of: place.known.record, key: place.state.key)
+    info.isStale = place.isStale
+    return info
+  }
+
+  /// The error for removing a directory whose name is not stored here: the root directory or the home.
+  func errorForRootOrHome(_ place: ResolvedPath) -> FilesystemError {
+    self.home.path.isRoot || place.path != self.home.path ? .permissionDenied : self.parentRedirection(upTo: nil)
+  }
+
+  /// The directories of `first` below the last one that both paths have in common.
+  static func unsharedAncestors(_ first: [FileID], for second: [FileID]) -> [FileID] {
+    Array(first.dropFirst(zip(first, second).prefix { $0 == $1 }.count))
+  }
+
+  /// Requires that a new path is outside the trash. A file in the trash would be invisible, and deleted after some
+  /// time.
+  static func requireOutsideTrash(_ path: TreePath) throws(FilesystemError) {
+    if path.components.contains(where: \.isInTrash) { throw .invalid(field: "path") }
+  }
+}
+
+/// An entry whose key may be known to principals who must not read future data.
+struct CompromisedEntry: Sendable {
+  let directory: InodeState
+  let name: PathComponent
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Sectors
+internal import Inodes
+private import Synchronization
+internal import Trust
+
+// The key of a file or directory is in its directory entry, so a directory's key opens everything below. A process
+// starts with the key of its home, from a readcap.
+//
+// Each entry records the epoch of the directory's key in which its own key was created. So a new directory key makes
+// all keys in the directory *compromised* without changing the entries: former readers may know them. Before a writer
+// uses a compromised key, it replaces the compromised keys on the path, from the top down.
+
+/// Keys that this process has from readcaps, not from directory entries: those of its home and of cut-off directories.
+final class KeysFromReadcaps: Sendable {
+  /// When there are this many keys, all but the home's are dropped, and readcaps are opened again.
+  private static let countMax = 4_096
+
+  private let home: FileID
+  private let keys: Mutex<[FileID: FileKey]>
+
+  init(home: FileID, key: FileKey) {
+    self.home = home
+    self.keys = Mutex([home: key])
+  }
+
+  /// The newest known key of the home.
+  ///
+  /// - Parameter initialKey: the key that the process started with.
+  func homeKey(else initialKey: FileKey) -> FileKey { self.keys.withLock { $0[self.home] ?? initialKey } }
+
+  var hasOnlyHome: Bool { self.keys.withLock { $0.count == 1 } }
+
+  subscript(file: FileID) -> FileKey? { self.keys.withLock { $0[file] } }
+
+  func note(_ key: FileKey, of file: FileID) {
+    self.keys.withLock { keys in
+      if let known = keys[file], known.epoch > key.epoch { return }
+      if keys.count >= Self.countMax, keys[file] == nil {
+        let home = keys[self.home]
+        keys = [:]
+        keys[self.home] = home
+      }
+      keys[file] = key
+    }
+  }
+}
+
+extension Filesystem {
+  /// The newest key of an inode, from a readcap for this process; nil if no such readcap contains the newest key.
+  ///
+  /// - Parameter record: must be verified.
+  func openReadcap(of record: InodeRecord) -> FileKey? {
+    let key = Self.openReadcap(of: record, identity: self.identity, agreementKey: self.agreementKey)
+    return key?.epoch == record.content.part.keyEpoch ? key : nil
+  }
+
+  /// The inode of an entry, with the key that opens its present version.
+  func state(of entry: DirectoryEntry) async throws(FilesystemError) -> InodeState {
+    var key = entry.key
+    if let next = entry.nextKey {
+      // The inode is changing to the next key, or has already done so.
+      if try await self.newestRecord(entry.fileID)?.content.part.keyEpoch == next.epoch { key = next }
+    } else if key == nil, entry.type != .credential {
+      key = try await self.readcapKey(of: entry.fileID)
+    }
+    return self.inodes.state(entry.fileID, type: entry.type, key: key)
+  }
+
+  /// The key of a cut-off inode; nil when this process has no readcap for it.
+  private func readcapKey(of file: FileID) async throws(FilesystemError) -> FileKey? {
+    guard let record = try await self.newestRecord(file) else { return nil }
+    if let known = self.keysFromReadcaps[file], known.epoch == record.content.part.keyEpoch { return known }
+    try await self.verify(record)
+    guard let key = self.openReadcap(of: record) else { return nil }
+    self.keysFromReadcaps.note(key, of: file)
+    return key
+  }
+
+  /// Throws if a state's key is not the newest key of the inode.
+  ///
+  /// - Parameter record: must be verified.
+  /// - Throws: `keyOutdated` when the key was replaced after the lookup; `noKey` when this process did not get the new
+  ///   one.
+  func requireCurrentKey(_ state: InodeState, for record: InodeRecord) throws(FilesystemError) {
+    guard let key = state.key, key.epoch != record.content.part.keyEpoch else { return }
+    if state.fileID == self.home.fileID {
+      guard let new = self.openReadcap(of: record) else { throw .noKey(state.fileID) }
+      self.keysFromReadcaps.note(new, of: state.fileID)
+    }
+    throw .keyOutdated(state.fileID)
+  }
+
+  /// Seals a new key to the principals of existing readcaps. Leaves out principals whose key-agreement key is unknown.
+  func resealedReadcaps(_ readcaps: [Readcap], of file: FileID, sealing key: FileKey) async -> [Readcap] {
+    var sealed: [Readcap] = []
+    for readcap in readcaps {
+      var recipient: AgreementPublicKey?
+      if readcap.recipientPublicKey.isEmpty {
+        recipient = self.member?.credentials.entry(readcap.principal)?.credential.claims.agreementKey
+        // A gateway has no credential table, and must ask another process.
+        if self.member == nil { recipient = await self.agreementKey(of: readcap.principal) }
+      } else {
+        recipient = try? AgreementPublicKey(x963Representation: readcap.recipientPublicKey)
+      }
+      guard let recipient, Digest32(sha256: recipient.x963Representation) == readcap.recipientKeyID,
+        let new = try? Readcap(
+          sealing: key, of: file, domain: self.identity.domain, to: recipient, at: readcap.principal)
+      else { continue }
+      sealed.append(new)
+    }
+    return sealed
+  }
+
+  /// The key-agreement key of a principal; nil when its credential file does not exist, or no process that stores it
+  /// can be reached.
+  func agreementKey(of principal: TreePath) async -> AgreementPublicKey? {
+    if let entry = self.member?.credentials.entry(principal) { return entry.credential.claims.agreementKey }
+    return await self.remoteLookups.agreementKey(principal)
+  }
+
+  func makeReadcap(
+    _ key: FileKey, of file: FileID, to recipient: AgreementPublicKey, at path: TreePath
+  ) throws(FilesystemError) -> Readcap {
+    do throws(TrustError) {
+      return try Readcap(sealing: key, of: file, domain: self.identity.domain, to: recipient, at: path)
+    } catch {
+      throw .badCredential(error.rawValue)
+    }
+  }
+
+  package static func randomContentID() -> [UInt8] {
+    var generator = SystemRandomNumberGenerator()
+    // Each call of the generator is a system call.
+    return withUnsafeBytes(of: (generator.next(), generator.next()) as (UInt64, UInt64), Array.init)
+  }
+}

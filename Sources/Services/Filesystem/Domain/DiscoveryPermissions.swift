@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+package import Trust
+
+/// The decision whether a caller may ask which processes exist at a scope.
+package struct DiscoveryPermissionDecision: Hashable, Sendable {
+  package let isPermitted: Bool
+  /// Number of directories and records that were read for the decision. For one caller and scopes of the same length,
+  /// this does not depend on whether the scope exists, if the caller may not know that.
+  package let recordReadCount: Int
+}
+
+/// Decides who may ask which processes exist at a path.
+package struct DiscoveryPermissions: Sendable {
+  let core: Filesystem
+
+  /// Decides whether a caller may ask which processes exist at a scope.
+  ///
+  /// A caller may ask if it may read the scope, or has a readcap for the scope or a directory above it. Everyone may
+  /// ask if all directories from the scope to the root are readable by everyone.
+  ///
+  /// Symbolic links are not followed. A missing scope is treated as if it were in the deepest existing directory on the
+  /// way. A missing scope takes as many reads as an existing one, so the duration of a refusal reveals nothing.
+  ///
+  /// - Parameter scope: at or below the home, and not below a directory that another cluster serves.
+  /// - Throws: `parentUnreachable` when the decision needs the permissions of directories above the home, and they are
+  ///   unknown.
+  package func mayQueryProcesses(
+    _ scope: TreePath, by caller: CallerIdentity
+  ) async throws(FilesystemError) -> DiscoveryPermissionDecision {
+    // Anonymous callers have the permissions of everyone, which are checked later if they matter.
+    let mayReachHome = caller == .anonymous ? true : try await self.ancestorsPermitTraversal(caller)
+    var walk = DiscoveryPermissionWalk(caller: caller, mayPass: mayReachHome)
+    var lookCount = 0
+    var state = self.core.homeDirectory
+    var isThere = true
+    let names = scope.components.dropFirst(self.core.home.path.depth)
+    for (index, name) in names.enumerated() {
+      lookCount += 1
+      let known = try await self.inodeIfAvailable(state, entering: true)
+      guard isThere else { continue }
+      guard let known, known.directory != nil else {
+        // The directory was removed meanwhile, or cannot be reached. Treat the rest as missing.
+        isThere = false
+        continue
+      }
+      walk.addDirectory(known.record)
+      // The rest of the path cannot change the decision.
+      guard walk.mayStillPermit else {
+        return DiscoveryPermissionDecision(isPermitted: false, recordReadCount: lookCount)
+      }
+      if let entry = try await self.entryIfAvailable(name, in: state, known),
+        entry.type == .directory || index == names.count - 1
+      {
+        state = try await self.core.state(of: entry)
+      } else {
+        isThere = false
+      }
+    }
+    lookCount += 1
+    let record = try await self.inodeIfAvailable(state, entering: false)?.record
+    let permission = isThere ? record.map { walk.permission($0) } : nil
+    let isPermitted: Bool
+    switch permission ?? walk.permissionForMissing {
+    case .own: isPermitted = true
+    // Everyone may ask only if the directories above the home permit that, too.
+    case .others: isPermitted = try await self.ancestorsPermitTraversal(.anonymous)
+    case nil: isPermitted = false
+    }
+    return DiscoveryPermissionDecision(isPermitted: isPermitted, recordReadCount: lookCount)
+  }
+
+  /// The entry with this name; nil if it does not exist, or its cluster cannot be reached.
+  private func entryIfAvailable(
+    _ name: PathComponent, in state: InodeState, _ known: InodeState.VerifiedVersion
+  ) async throws(FilesystemError) -> DirectoryEntry? {
+    do throws(FilesystemError) { return try await self.core.entry(name, in: state, known) } catch {
+      if case .sector(.unreachable) = error { return nil }
+      guard error.isConflict else { throw error }
+      return try await self.core.newestEntry(name, in: state)?.entry
+    }
+  }
+
+  /// An inode for a decision about a query; nil when it was removed, when its cluster cannot be reached, or when this
+  /// process has no key for it.
+  ///
+  /// - Parameter entering: whether the entries of a directory are needed.
+  private func inodeIfAvailable(
+    _ state: InodeState, entering: Bool
+  ) async throws(FilesystemError) -> InodeState.VerifiedVersion? {
+    if self.core.isHomeStoredElsewhere(state.fileID) {
+      // Do the same for every name. Asking the other cluster only for some names would reveal which names exist.
+      if let copy = self.core.ancestors.home, let known = state.lastCachedVersion, known.directory != nil,
+        known.record.version == copy.version
+      {
+        return known
+      }
+      return try await self.core.newestDirectoryOrStaleHome(state)?.known
+    }
+    do throws(FilesystemError) {
+      return entering ? try await self.core.newestDirectory(state) : try await self.core.newestVersion(state)
+    } catch {
+      switch error {
+      case .sector(.unreachable), .noKey, .keyOutdated: return nil
+      default: throw error
+      }
+    }
+  }
+
+  /// Whether every directory above the home lets the caller pass and, for anonymous callers, read.
+  ///
+  /// - Throws: `parentUnreachable` when the permissions of these directories are unknown.
+  package func ancestorsPermitTraversal(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
+    try await self.core.ancestorsPermit(caller == .anonymous ? [.read, .execute] : .execute, for: caller)
+  }
+}
+
+/// The permissions found on the way to a scope, for deciding who may ask about it.
+struct DiscoveryPermissionWalk: Sendable {
+  let caller: CallerIdentity
+  /// Whether everyone may read all directories so far.
+  private var othersMayRead = true
+  /// Whether the caller may pass all directories so far.
+  private var callerMayPass: Bool
+  /// Whether the caller may read the last directory, and pass all above it.
+  private var callerMayReadLast = false
+  /// Whether a readcap gives the caller the key of the last directory.
+  private var callerCanDecryptLast = false
+
+  /// - Parameter mayPass: whether the caller may pass the directories above the first one.
+  init(caller: CallerIdentity, mayPass: Bool) {
+    self.caller = caller
+    self.callerMayPass = mayPass
+  }
+
+  /// Whether the rest of the path can still permit the query. Below a closed directory, it cannot for anonymous
+  /// callers; other callers may own a file there.
+  var mayStillPermit: Bool { self.othersMayRead || self.caller != .anonymous }
+
+  /// Adds the permissions of the next directory on the way.
+  mutating func addDirectory(_ record: InodeRecord) {
+    let rules = record.attributes.part.rules
+    self.othersMayRead = self.othersMayRead && Self.permits([.read, .execute], rules, .anonymous)
+    self.callerMayReadLast = self.callerMayPass && Self.permits(.read, rules, self.caller)
+    self.callerMayPass = self.callerMayPass && Self.permits(.execute, rules, self.caller)
+    self.callerCanDecryptLast =
+      self.callerCanDecryptLast && !record.attributes.part.isCutOff || self.holdsReadcap(record)
+  }
+
+  /// The reason why a caller may ask.
+  enum PermissionGrantee: Hashable, Sendable {
+    /// A permission or readcap of the caller's own.
+    case own
+    /// Everyone may ask, by the directories checked so far.
+    case others
+  }
+
+  /// Whether the caller may ask about the inode at the end of the path.
+  func permission(_ record: InodeRecord) -> PermissionGrantee? {
+    let rules = record.attributes.part.rules
+    let others: Trust.Permission = record.attributes.part.type == .directory ? [.read, .execute] : .read
+    if self.caller != .anonymous {
+      if self.callerCanDecryptLast && !record.attributes.part.isCutOff || self.holdsReadcap(record) { return .own }
+      // Permissions for everyone count only if the directories above let the caller pass.
+      if Self.permits(.read, self.callerMayPass ? rules : rules.belowClosedDirectory, self.caller) { return .own }
+    }
+    return self.othersMayRead && Self.permits(others, rules, .anonymous) ? .others : nil
+  }
+
+  /// Whether the caller may ask about a missing name in the last directory.
+  var permissionForMissing: PermissionGrantee? {
+    if self.caller != .anonymous, self.callerCanDecryptLast || self.callerMayReadLast { return .own }
+    return self.othersMayRead ? .others : nil
+  }
+
+  private func holdsReadcap(_ record: InodeRecord) -> Bool {
+    guard let path = self.caller.path else { return false }
+    return record.attributes.part.readcaps.contains { $0.principal == path }
+  }
+
+  private static func permits(_ wanted: Trust.Permission, _ rules: AccessRules, _ caller: CallerIdentity) -> Bool {
+    rules.permits(wanted, caller: caller)
+  }
+}

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+package import SectorStore
+internal import Sectors
+package import Trust
+
+/// Reads and changes attributes.
+package struct AttributeOperations: Sendable {
+  let core: Filesystem
+  let handles: FileHandles
+  let trashKeeper: TrashKeeper
+
+  /// Sets attributes of a file.
+  ///
+  /// The file's owner may set its mode, group and access list, regardless of the mode. The owner of the root directory
+  /// may do so, too, and may change the owner. Callers with write permission may set the times. Owners of other
+  /// directories above have no such rights, but can use write permission to move or link the file into their directory.
+  package func setAttributes(
+    _ path: some FileReferenceConvertible, follow: Bool, _ change: AttributeChange, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    _ = try request.writingPrincipal()
+    return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      guard
+        let (place, inode, known, _) = try await self.core.attemptFileLookup(path, for: request.caller, follow: follow)
+      else { return nil }
+      try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
+      let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)
+      var info = try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+      guard info != nil, change.trash != nil else { return info }
+      await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
+      // Clients compare the answer with their request.
+      if info?.trash?.isInherited == true { info?.trash = nil }
+      return info
+    }
+  }
+
+  func setAttributes(
+    of file: OpenFile, _ change: AttributeChange, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      let (inode, known) = try await self.handles.newestVersion(file)
+      let mayWrite = file.permitted.contains(.write)
+      return try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+    }
+  }
+
+  /// - Returns: nil when the record was changed meanwhile.
+  private func set(
+    _ change: AttributeChange, of inode: InodeState, _ record: InodeRecord, mayWrite: Bool, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo? {
+    _ = try request.writingPrincipal()
+    // An empty change must not update the time of the last status change.
+    if change == AttributeChange() { return self.core.info(of: record, key: inode.key) }
+    if let access = change.access, access.count > RecordLimits.accessEntriesMax {
+      throw .tooLarge("access", limit: RecordLimits.accessEntriesMax, found: access.count)
+    }
+    if try await self.core.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
+      return self.core.info(of: record, key: inode.key)
+    }
+    try await self.core.requireMaySetAttributes(change, of: record, mayWrite: mayWrite, request)
+    var edit = Edit(self.core, caller: request.caller)
+    try await edit.complete(request.identifiedOperation, about: record.fileID)
+    edit.setAttributes(
+      of: record, change, extendedAttributes: try self.core.updatedExtendedAttributes(of: record, inode, after: change))
+    return try await self.core.commit(&edit)?[record.fileID].map { self.core.info(of: $0, key: inode.key) }
+  }
+
+  /// The disk space and inodes of this process's cluster.
+  package func statFilesystem(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> FilesystemInfo {
+    let (place, _, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
+    try self.core.requirePermission([], of: known.record, at: place, for: caller)
+    let usage: VolumeUsage
+    do { usage = try await self.core.sectors.usage() } catch {
+      throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
+    }
+    let limits: [Quota]
+    do {
+      limits = try await self.core.member?.possiblyStaleQuotas(covering: known.record.fileID, owner: caller.path) ?? []
+    } catch {
+      throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
+    }
+    let trash = self.trashKeeper.usage
+    return FilesystemInfo(
+      totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
+      usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(self.core.sectors.sectorSize),
+      sectorSize: self.core.sectors.sectorSize, generation: self.core.sectors.generation, trashBytes: trash.byteCount,
+      trashItems: trash.itemCount, limits: limits)
+  }
+}
+
+extension Edit {
+  /// Sets attributes of a record.
+  ///
+  /// - Parameter sealed: the new extended attributes, sealed; nil to keep the present ones.
+  mutating func setAttributes(
+    of record: InodeRecord, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
+  ) {
+    var draft = RecordDraft(record)
+    self.setAttributes(of: &draft, change, extendedAttributes: sealed)
+    self.put(draft)
+  }
+
+  /// Adds changed attributes to a draft. Set its content first, because a modification time that the caller sets is
+  /// valid only for the present version of the content.
+  func setAttributes(
+    of draft: inout RecordDraft, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
+  ) {
+    guard var attributes = draft.currentAttributes, let content = draft.currentContent else { return }
+    attributes.version = draft.version
+    attributes.changed = self.time
+    attributes.actingFor = self.actingFor
+    change.apply(to: &attributes, ofContentAt: content.version)
+    if let sealed { attributes.extendedAttributes = sealed }
+    draft.attributes = attributes
+  }
+}
+
+/// Disk space and inodes of a cluster.
+package struct FilesystemInfo: Hashable, Sendable {
+  package var totalBytes: UInt64
+  package var usedBytes: UInt64
+  package var freeBytes: UInt64
+  package var usedInodes: UInt64
+  /// Estimated number of inodes that can still be created, with one sector each.
+  package var freeInodes: UInt64
+  package var sectorSize: Int
+  package var generation: Generation
+  /// Bytes that emptying the trash would free, at the last count.
+  package var trashBytes: UInt64
+  /// Number of removed files and directories in the trash, at the last count.
+  package var trashItems: UInt64
+  /// The limits on space that cover the file or the caller, innermost directory first.
+  package var limits: [Quota]
+}

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Trust
+
+/// Changes the content of files in place.
+package struct FileWrites: Sendable {
+  let core: Filesystem
+  let handles: FileHandles
+  let versions: Versions
+
+  /// Writes bytes into an existing file in one atomic step. The data is durable when this returns.
+  ///
+  /// - Parameters:
+  ///   - data: at most `writeByteCountMax` bytes.
+  ///   - offset: nil to append.
+  ///   - file: the file that the path must lead to; nil for any.
+  /// - Throws: `fileChanged` when the path leads to another file.
+  package func write(
+    _ data: ArraySlice<UInt8>, to path: some FileReferenceConvertible, at offset: UInt64?, in file: FileID? = nil,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.changeContentAtPath(path, .write(data, at: offset), in: file, request)
+  }
+
+  /// The most bytes in one message, and in one atomic write to a path.
+  package static let writeByteCountMax = FileContentIO.chunkByteCount
+
+  /// The most bytes in one atomic write to an open file, which can arrive in several messages. Disks store a large
+  /// write in little more time than a small one.
+  package static let openFileWriteByteCountMax = 2 << 20
+
+  /// Sets the size of a file in one atomic step. Added bytes read as zeros.
+  ///
+  /// If the new size is 0, the request can ask for a copy of the former content in the trash.
+  package func truncate(
+    _ path: some FileReferenceConvertible, to size: UInt64, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    if size == 0, request.replacementTrashPolicy != .nothing {
+      try await self.core.retryingOutdatedKeys { () throws(FilesystemError) in
+        let (place, _, known, _) = try await self.core.resolveExistingFile(
+          path, for: request.caller, follow: true, rotating: .ofDirectories)
+        try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
+        try await self.versions.keepBeforeTruncating(place, request)
+      }
+    }
+    return try await self.changeContentAtPath(path, .truncate(to: size), request)
+  }
+
+  private func changeContentAtPath(
+    _ path: some FileReferenceConvertible, _ change: ContentChange, in file: FileID? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    _ = try request.writingPrincipal()
+    try change.checkDataSize()
+    return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      guard
+        let (place, state, known, _) = try await self.core.attemptFileLookup(
+          path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
+      else { return nil }
+      try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
+      guard state.type != .directory else { throw .isDirectory }
+      guard state.type == .file else { throw .wrongType }
+      guard file == nil || file == state.fileID else {
+        throw .fileChanged
+      }
+      return try await self.changeContent(state, change, request) { record throws(FilesystemError) in
+        try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
+      }
+    }
+  }
+
+  /// Changes the content of an open file in one atomic step. The change is durable when this returns.
+  ///
+  /// - Parameter lock: must still be held when the change is committed.
+  func changeContent(
+    _ file: OpenFile, _ change: ContentChange, under lock: RequiredLock?, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    _ = try request.writingPrincipal()
+    try change.checkDataSize()
+    let info = try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo?? in
+      let state = try await self.handles.state(toWrite: file)
+      return .some(try await self.changeContent(state, change, under: lock, request) { _ in })
+    }
+    guard let info else { throw .notFound }
+    return info
+  }
+
+  /// - Parameter judge: checks permissions with the record that is about to change.
+  /// - Returns: nil when the file was removed.
+  private func changeContent(
+    _ state: InodeState, _ change: ContentChange, under lock: RequiredLock? = nil, _ request: OperationContext,
+    _ judge: (InodeRecord) throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) -> FileInfo? {
+    guard let key = state.key else { throw .noKey(state.fileID) }
+    return try await state.changes.runExclusively { () async throws(FilesystemError) in
+      try await Retry.whileNil { () throws(FilesystemError) -> FileInfo?? in
+        try await self.attemptContentChange(change, of: state, key: key, under: lock, request, judge)
+      }
+    }
+  }
+
+  /// Nil if another change interfered, and nothing was done. Contains nil if the file was removed.
+  private func attemptContentChange(
+    _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ request: OperationContext,
+    _ judge: (InodeRecord) throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) -> FileInfo?? {
+    if try await self.core.results.find(request.identifiedOperation, in: state.fileID.generation) != nil {
+      return .some(try await self.core.newestRecord(state.fileID).map { self.core.info(of: $0, key: key) })
+    }
+    guard let known = try await self.core.newestVersion(state) else { return .some(nil) }
+    try judge(known.record)
+    if wanted.isNeedlessEnlargement(in: known.record.content.part) { return self.core.info(of: known.record, key: key) }
+    let attributes = try await wanted.permittedAttributes(of: known.record, self.core, request)
+    var change = FileContentIO.ChangedContent(content: known.record.content.part, tree: known.tree)
+    do throws(FilesystemError) {
+      try await wanted.apply(to: &change, self.core.content, key: key, version: known.record.version)
+    } catch {
+      if error.isConflict { return nil }
+      throw error
+    }
+    change.finishTree()
+    var edit = Edit(self.core, caller: request.caller)
+    // More writes may follow, as when a program copies a large file into a mounted folder.
+    edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .ownItems)
+    if let lock { edit.requiredLocks = [lock] }
+    try await edit.complete(request.identifiedOperation, about: state.fileID)
+    var draft = Edit.RecordDraft(known.record)
+    edit.setContent(of: &draft, to: change)
+    if let attributes {
+      edit.setAttributes(
+        of: &draft, attributes,
+        extendedAttributes: try self.core.updatedExtendedAttributes(of: known.record, state, after: attributes))
+    }
+    edit.put(draft)
+    guard let record = try await self.core.commit(&edit)?[state.fileID] else { return nil }
+    if change.tree.loadedNodeCount > 64 { change.tree.forgetUnchangedNodes() }
+    self.core.inodes.remember(InodeState.VerifiedVersion(record: record, tree: change.tree, directory: nil), of: state)
+    return self.core.info(of: record, key: key)
+  }
+}
+
+/// An atomic change to the content of a file.
+enum ContentChange: Sendable {
+  /// Writes at most `openFileWriteByteCountMax` bytes, at the end if `at` is nil.
+  case write(
+    ArraySlice<UInt8>, at: UInt64?, setting: AttributeChange? = nil, sealed: FileContentIO.PresealedSectors? = nil)
+  case truncate(to: UInt64)
+  /// Appends zeros up to this size. Does not shorten the file.
+  case enlarge(to: UInt64)
+
+  /// Whether the file already has the size that `enlarge` requests. Other changes are always committed.
+  fileprivate func isNeedlessEnlargement(in content: ContentPart) -> Bool {
+    if case .enlarge(let size) = self { size <= content.size } else { false }
+  }
+
+  fileprivate func checkDataSize() throws(FilesystemError) {
+    guard case .write(let data, _, _, _) = self, data.count > FileWrites.openFileWriteByteCountMax else { return }
+    throw .tooLarge("data", limit: FileWrites.openFileWriteByteCountMax, found: data.count)
+  }
+
+  fileprivate func apply(
+    to change: inout FileContentIO.ChangedContent, _ content: FileContentIO, key: FileKey, version: Version
+  ) async throws(FilesystemError) {
+    switch self {
+    case .write(let data, let offset, _, let sealed):
+      try await content.write(
+        data, at: offset ?? change.content.size, to: &change, key: key, version: version, sealed: sealed)
+    case .truncate(let size), .enlarge(let size):
+      try await content.resize(to: size, &change, key: key, version: version)
+    }
+  }
+}

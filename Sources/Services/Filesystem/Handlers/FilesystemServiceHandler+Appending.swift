@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+extension FilesystemServiceHandler {
+  /// Appends to a file in one atomic step. A missing file is created with the data, so no caller finds it empty.
+  ///
+  /// - Parameter data: at most `writeByteCountMax` bytes.
+  func append(
+    _ data: ArraySlice<UInt8>, to path: FileReference, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    // Other callers may create and remove the file meanwhile.
+    try await Retry.whileNil { () throws(FilesystemError) -> FileInfo? in
+      do throws(FilesystemError) { return try await self.parts.writes.write(data, to: path, at: nil, request) } catch {
+        guard case .notFound = error else { throw error }
+      }
+      do throws(FilesystemError) {
+        return try await self.createFileForAppend(path, with: data, mode: mode, unix: unix, request)
+      } catch {
+        guard case .alreadyExists = error else { throw error }
+        return nil
+      }
+    }
+  }
+
+  private func createFileForAppend(
+    _ path: FileReference, with data: ArraySlice<UInt8>, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    var upload = try await self.parts.uploads.beginUpload(path, mode: mode, unix: unix, mustBeNew: true, request)
+    do throws(FilesystemError) {
+      try await upload.append(Array(data))
+      return try await upload.finish(modified: nil)
+    } catch {
+      await upload.abandon()
+      throw error
+    }
+  }
+}

@@ -1,0 +1,451 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+internal import Foundation
+package import GRPCCore
+internal import Inodes
+internal import SwiftProtobuf
+internal import Sectors
+internal import Trust
+
+/// The operations of a session. Each also exists as a separate gRPC call. To add one, add a case to `performOperation`,
+/// and the operation and its call below.
+extension FilesystemServiceHandler {
+  /// Performs an operation of a session.
+  ///
+  /// - Parameter credential: the credential that the caller has proved to hold; nil for anonymous callers.
+  func performOperation(
+    _ operation: Blocktree_V1_FilesystemOperation.OneOf_Operation?, _ caller: CallerIdentity,
+    with credential: VerifiedCredential?
+  ) async throws(FilesystemError) -> Blocktree_V1_FilesystemResult.OneOf_Result {
+    switch operation {
+    case .stat(let request): .info(try await self.stat(request, caller).message)
+    case .list(let request): .list(try await self.list(request, caller))
+    case .makeDirectory(let request): .info(try await self.makeDirectory(request, caller).message)
+    case .makeSymbolicLink(let request): .info(try await self.makeSymbolicLink(request, caller).message)
+    case .readSymbolicLink(let request): .symbolicLink(try await self.readSymbolicLink(request, caller))
+    case .makeLink(let request): .info(try await self.makeLink(request, caller).message)
+    case .read(let request): .read(try await self.readInOneMessage(request, caller))
+    case .write(let request): .info(try await self.writeInOneMessage(request, caller).message)
+    case .truncate(let request): .info(try await self.truncate(request, caller).message)
+    case .rename(let request): .info(try await self.rename(request, caller).message)
+    case .remove(let request): .remove(try await self.remove(request, caller))
+    case .setAttributes(let request): .info(try await self.setAttributes(request, caller).message)
+    case .statFilesystem(let request): .filesystem(try await self.statFilesystem(request, caller))
+    case .openFile(let request): .opened(try await self.openRequestedFile(request, caller, with: credential))
+    case .keepFiles(let request): .kept(try self.keepFiles(request, caller, with: credential))
+    case .lockFile(let request): .locked(try await self.changeFileLock(request, caller))
+    case .findFileLock(let request): .foundLock(try await self.findFileLock(request, caller))
+    case .closeFiles(let request): .closed(try await self.closeFiles(request, caller))
+    case .readExtendedAttributes(let request):
+      .extendedAttributes(try await self.readExtendedAttributes(request, caller))
+    case .changeExtendedAttribute(let request):
+      .info(try await self.changeExtendedAttribute(request, caller).message)
+    case nil: throw .invalid(field: "operation")
+    }
+  }
+
+  func stat(_ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity) async throws(FilesystemError) -> FileInfo {
+    if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
+      return try await self.openFiles.stat(file, for: caller)
+    }
+    return try await self.filesystem.stat(FileReference(request), follow: request.follow, for: caller)
+  }
+
+  package func stat(
+    request: Blocktree_V1_StatRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_StatResponse {
+    if request.hasLease, !request.follow, request.openFile.isEmpty {
+      return try await self.performCall(request, context, self.statWithLease(_:_:))
+    }
+    let info = try await self.performCall(request, context, self.stat(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func list(
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
+    let pageSizeMax = 1_000
+    let pageSize = Int(request.pageSize)
+    guard pageSize <= pageSizeMax else { throw .tooLarge("page_size", limit: pageSizeMax, found: pageSize) }
+    let lease = request.hasLease && !request.trash ? try self.parts.leases.beginLeasedRead(request.lease, caller) : nil
+    let page = try await self.parts.listings.list(
+      FileReference(request), after: Array(request.cursor), count: pageSize == 0 ? pageSizeMax : pageSize,
+      withInfo: request.withInfo, inTrash: request.trash, lease: lease, for: caller)
+    return .with {
+      $0.entries = page.entries.map(\.message)
+      $0.nextCursor = Data(page.next)
+      $0.isStale = page.isStale
+      if let grant = page.grant { $0.lease = grant.message }
+    }
+  }
+
+  package func list(
+    request: Blocktree_V1_ListRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListResponse {
+    try await self.performCall(request, context, self.list(_:_:))
+  }
+
+  func makeDirectory(
+    _ request: Blocktree_V1_MakeDirectoryRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.parts.creations.makeDirectory(
+      FileReference(request),
+      mode: Mode(request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o755),
+      unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
+      parents: request.parents, OperationContext(caller, request))
+  }
+
+  package func makeDirectory(
+    request: Blocktree_V1_MakeDirectoryRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_MakeDirectoryResponse {
+    let info = try await self.performChangingCall(request, context, self.makeDirectory(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func makeSymbolicLink(
+    _ request: Blocktree_V1_MakeSymbolicLinkRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.parts.creations.makeSymbolicLink(
+      FileReference(request), target: Array(request.target.utf8),
+      unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
+      OperationContext(caller, request))
+  }
+
+  package func makeSymbolicLink(
+    request: Blocktree_V1_MakeSymbolicLinkRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_MakeSymbolicLinkResponse {
+    let info = try await self.performChangingCall(request, context, self.makeSymbolicLink(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func readSymbolicLink(
+    _ request: Blocktree_V1_ReadSymbolicLinkRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_ReadSymbolicLinkResponse {
+    let target = try await self.parts.listings.readSymbolicLink(FileReference(request), for: caller)
+    return .with { $0.target = String(decoding: target, as: UTF8.self) }
+  }
+
+  package func readSymbolicLink(
+    request: Blocktree_V1_ReadSymbolicLinkRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ReadSymbolicLinkResponse {
+    try await self.performCall(request, context, self.readSymbolicLink(_:_:))
+  }
+
+  func makeLink(
+    _ request: Blocktree_V1_MakeLinkRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.parts.creations.makeLink(
+      FileReference(request.existing, request.hasKnownExisting ? request.knownExisting : nil),
+      as: FileReference(request),
+      acceptsReaders: request.acceptsMoreReaders,
+      OperationContext(caller, request))
+  }
+
+  package func makeLink(
+    request: Blocktree_V1_MakeLinkRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_MakeLinkResponse {
+    let info = try await self.performChangingCall(request, context, self.makeLink(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func truncate(
+    _ request: Blocktree_V1_TruncateRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    var asked = try OperationContext(caller, request)
+    if request.toTrash { asked.replacementTrashPolicy = .filesAndEmptyDirectories }
+    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
+      return try await self.openFiles.truncate(file, to: request.size, asked)
+    }
+    return try await self.parts.writes.truncate(FileReference(request), to: request.size, asked)
+  }
+
+  package func truncate(
+    request: Blocktree_V1_TruncateRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_TruncateResponse {
+    let info = try await self.performChangingCall(request, context, self.truncate(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func rename(
+    _ request: Blocktree_V1_RenameRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    guard !request.exchange || request.noReplace else { throw .invalid(field: "exchange") }
+    guard !request.keepsMode || request.inheritsAccess else { throw .invalid(field: "keeps_mode") }
+    guard request.replacedToTrash || !request.replacesContents else { throw .invalid(field: "replaces_contents") }
+    var asked = try OperationContext(caller, request)
+    asked.replacementTrashPolicy =
+      request.replacesContents ? .withContents : request.replacedToTrash ? .filesAndEmptyDirectories : .nothing
+    asked.defaultSecondsInTrash = request.keptSeconds
+    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    return try await self.parts.renames.rename(
+      FileReference(request.from, request.hasKnownFrom ? request.knownFrom : nil),
+      to: FileReference(request.to, request.hasKnownTo ? request.knownTo : nil), noReplace: request.noReplace,
+      exchanges: request.exchange, acceptsReaders: request.acceptsMoreReaders,
+      inheriting: request.inheritsAccess ? request.keepsMode ? .groupAndAccessList : .all : nil, asked)
+  }
+
+  package func rename(
+    request: Blocktree_V1_RenameRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RenameResponse {
+    let info = try await self.performChangingCall(request, context, self.rename(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func remove(
+    _ request: Blocktree_V1_RemoveRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_RemoveResponse {
+    let kind: ExpectedFileType
+    switch request.kind {
+    case .unspecified, .file: kind = .file
+    case .directory: kind = .directory
+    case .any: kind = .any
+    case .unchanged: kind = .unchanged(try request.expectedFile)
+    case .UNRECOGNIZED: throw .invalid(field: "kind")
+    }
+    guard !request.hasExpected || request.kind == .unchanged else { throw .invalid(field: "expected") }
+    guard request.toTrash || !request.withContents else { throw .invalid(field: "with_contents") }
+    let goesToTrash = request.toTrash || request.prefersTrash || request.minimumAgeSeconds > 0
+    let keeping: TrashPolicy =
+      request.withContents ? .withContents : goesToTrash ? .filesAndEmptyDirectories : .nothing
+    var asked = try OperationContext(caller, request)
+    asked.defaultSecondsInTrash = request.keptSeconds
+    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    asked.prefersTrash = request.prefersTrash && !request.toTrash
+    asked.deletesVersions = request.withVersions
+    let item = try await self.parts.removals.remove(FileReference(request), expecting: kind, keeping: keeping, asked)
+    return .with { if let item { $0.trash = item.message } }
+  }
+
+  package func remove(
+    request: Blocktree_V1_RemoveRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RemoveResponse {
+    try await self.performChangingCall(request, context, self.remove(_:_:))
+  }
+
+  func setAttributes(
+    _ request: Blocktree_V1_SetAttributesRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    let (change, asked) = (
+      try AttributeChange(request), try OperationContext(caller, request)
+    )
+    if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
+      return try await self.openFiles.setAttributes(file, change, asked)
+    }
+    let info = try await self.parts.attributes.setAttributes(
+      FileReference(request), follow: request.follow, change, asked)
+    // Other members may now put files into the trash, so the cluster must know that a trash exists.
+    if change.trash?.keptSeconds ?? 0 > 0 { try? await self.parts.trashKeeper.register() }
+    return info
+  }
+
+  package func setAttributes(
+    request: Blocktree_V1_SetAttributesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_SetAttributesResponse {
+    let info = try await self.performChangingCall(request, context, self.setAttributes(_:_:))
+    return .with { $0.info = info.message }
+  }
+
+  func statFilesystem(
+    _ request: Blocktree_V1_StatFilesystemRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_StatFilesystemResponse {
+    let path = request.path.isEmpty && !request.hasKnown ? FileReference(.root) : try FileReference(request)
+    let info = try await self.parts.attributes.statFilesystem(path, for: caller)
+    return .with {
+      $0.totalBytes = info.totalBytes
+      $0.usedBytes = info.usedBytes
+      $0.freeBytes = info.freeBytes
+      $0.inodes = info.usedInodes
+      $0.totalInodes = info.usedInodes + info.freeInodes
+      $0.freeInodes = info.freeInodes
+      $0.sectorSize = UInt32(info.sectorSize)
+      $0.generation = info.generation.rawValue
+      $0.trashBytes = info.trashBytes
+      $0.trashItems = info.trashItems
+      if let early = EarlyDeletionRecord(recentIn: self.filesystem) {
+        $0.earlyDeletedItems = early.itemCount
+        $0.lastEarlyDeletionNs = early.lastTime
+      }
+      $0.limits = info.limits.map(Blocktree_V1_SpaceLimit.init)
+    }
+  }
+
+  package func statFilesystem(
+    request: Blocktree_V1_StatFilesystemRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_StatFilesystemResponse {
+    try await self.performCall(request, context, self.statFilesystem(_:_:))
+  }
+
+  /// Reads a range in one message, for session streams.
+  func readInOneMessage(
+    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_ReadResponse {
+    try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
+      if request.findsHoles { return try await self.findDataOrHole(request, reader) }
+      let (count, limit) = (request.byteCount(in: reader.info), FileReads.readByteCountMax)
+      guard count <= limit else { throw .tooLarge("length", limit: limit, found: Int(clamping: count)) }
+      let bytes = try await reader.read(offset: request.offset, count: Int(count))
+      self.parts.noteSent(plain: bytes.count)
+      return .with {
+        $0.info = reader.info.message
+        $0.data = Data(bytes)
+      }
+    }
+  }
+
+  /// Runs `body`, which reads the first piece of the file that a request names. Begins again with the newest version if
+  /// the file changes meanwhile: a process can keep a version only if it stores the file.
+  func beginReading<Result>(
+    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity,
+    _ body: (inout FileReader) async throws(FilesystemError) -> Result
+  ) async throws(FilesystemError) -> Result {
+    try await Retry.whileNil { () async throws(FilesystemError) -> Result? in
+      var reader = try await self.reader(request, caller)
+      do throws(FilesystemError) { return try await body(&reader) } catch {
+        guard error.isConflict else { throw error }
+        return nil
+      }
+    }
+  }
+
+  /// Finds out whether there is data or a hole at the offset of a request, and where it ends.
+  func findDataOrHole(
+    _ request: Blocktree_V1_ReadRequest, _ reader: FileReader
+  ) async throws(FilesystemError) -> Blocktree_V1_ReadResponse {
+    var (reader, response) = (reader, Blocktree_V1_ReadResponse())
+    response.info = reader.info.message
+    guard request.offset < reader.info.size else { return response }
+    let stretch = try await reader.dataOrHoleExtent(at: request.offset)
+    response.stretch = .with {
+      $0.isHole = stretch.isHole
+      $0.end = stretch.end
+      $0.mayGoOn = stretch.mayGoOn
+    }
+    return response
+  }
+
+  /// Writes in one atomic step, for session streams.
+  func writeInOneMessage(
+    _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo {
+    let content = try WriteMessages(first: request, rest: nil).checksum
+    let header = request.header
+    let path = try WriteTarget(header)
+    let attributes = try AttributeChange(header, of: path)
+    let mode = try header.requestedMode
+    let replaced = try header.expectedFile
+    let asked = try OperationContext(caller, header, content: content)
+    switch header.writeMode {
+    case .replace, .create, .copy, .replaceUnchanged:
+      let modified = try header.requestedModificationTime
+      var upload = try await self.parts.uploads.beginUpload(
+        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
+        takesName: header.replacesSymbolicLink, replaced: replaced, asked)
+      // The zeros can end within a sector, which is stored then.
+      upload.announcedByteCount =
+        UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
+      do throws(FilesystemError) {
+        try await upload.append(Array(request.data))
+        try await upload.append(zeros: request.zeros)
+        return try await upload.finish(modified: modified)
+      } catch {
+        await upload.abandon()
+        throw error
+      }
+    case .atOffset:
+      return try await self.writeAtomically(
+        Array(request.data)[...], to: path, at: header.offset, setting: attributes, after: header.precedingOperation,
+        asked)
+    case .append:
+      if case .path(let path) = path {
+        return try await self.append(
+          Array(request.data)[...], to: path, mode: mode, unix: header.requestedUnix, asked)
+      }
+      return try await self.writeAtomically(
+        Array(request.data)[...], to: path, at: nil, setting: attributes, after: header.precedingOperation, asked)
+    case .enlarge: return try await self.enlarge(path, request, asked)
+    case .unspecified, .UNRECOGNIZED: throw .invalid(field: "write_mode")
+    }
+  }
+
+  /// Extends an open file to the size in the request. Does nothing if the file is longer.
+  func enlarge(
+    _ place: WriteTarget, _ message: Blocktree_V1_WriteRequest, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    guard case .openFile(let file) = place else { throw .invalid(field: "open_file") }
+    guard message.data.isEmpty else { throw .invalid(field: "data") }
+    guard !message.header.hasAttributes else { throw .invalid(field: "attributes") }
+    guard !message.header.hasFollows else { throw .invalid(field: "follows") }
+    return try await self.openFiles.enlarge(file, to: message.header.offset, request)
+  }
+
+  // MARK: Open files
+
+  /// The address of an open file; nil if the request names a path instead.
+  static func openFileAddress(_ address: String, insteadOf path: String) throws(FilesystemError) -> String? {
+    if address.isEmpty { return nil }
+    guard path.isEmpty else { throw .invalid(field: "open_file") }
+    return address
+  }
+
+  /// Begins to read the file that a request names.
+  func reader(
+    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileReader {
+    if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
+      let version = request.knownVersion == 0 ? nil : Version(request.knownVersion)
+      return try await self.openFiles.reader(file, since: version, for: caller)
+    }
+    return try await self.parts.reads.openForReading(FileReference(request), for: caller)
+  }
+
+  /// Writes bytes in one atomic step.
+  ///
+  /// - Parameters:
+  ///   - offset: nil to append.
+  ///   - attributes: attributes of an open file to set in the same step.
+  ///   - former: the write to the open file that must precede this one.
+  ///   - file: the file that a path must lead to; nil for any.
+  func writeAtomically(
+    _ data: ArraySlice<UInt8>, to place: WriteTarget, at offset: UInt64?, setting attributes: AttributeChange?,
+    after former: OperationID? = nil, in file: FileID? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    switch place {
+    case .path(let path): try await self.parts.writes.write(data, to: path, at: offset, in: file, request)
+    case .openFile(let file):
+      try await self.openFiles.write(data, to: file, at: offset, setting: attributes, after: former, request)
+    }
+  }
+}
+
+/// The target of a write.
+enum WriteTarget {
+  case path(FileReference)
+  /// The address of an open file.
+  case openFile(String)
+
+  init(_ header: Blocktree_V1_WriteHeader) throws(FilesystemError) {
+    if let file = try FilesystemServiceHandler.openFileAddress(header.openFile, insteadOf: header.path) {
+      self = .openFile(file)
+    } else {
+      self = .path(try FileReference(header))
+    }
+  }
+
+  /// The path of the file. Throws for an open file, because replacing the whole content creates a new file.
+  var fileReference: FileReference {
+    get throws(FilesystemError) {
+      guard case .path(let path) = self else { throw .invalid(field: "open_file") }
+      return path
+    }
+  }
+}
+
+extension Blocktree_V1_ReadRequest {
+  /// How many of the requested bytes the file has.
+  func byteCount(in file: FileInfo) -> UInt64 {
+    let available = file.size - min(self.offset, file.size)
+    return self.length == 0 ? available : min(self.length, available)
+  }
+}

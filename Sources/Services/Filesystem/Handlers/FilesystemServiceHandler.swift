@@ -1,0 +1,462 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+internal import Foundation
+package import GRPCCore
+internal import Inodes
+internal import SwiftProtobuf
+internal import Sectors
+package import Traces
+package import Transport
+package import Trust
+
+/// The gRPC handlers of the filesystem service. Each handler gets the caller from the connection, converts the request
+/// to domain types, and calls `Filesystem`.
+package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
+  let parts: FilesystemParts
+  var filesystem: Filesystem { self.parts.core }
+  let openFiles: OpenFiles
+  let bootstrapInfo: BootstrapInfo
+  /// Nil if tracing is off.
+  let traces: TraceRecorder?
+  /// Is notified of session operations.
+  let sessionOperationObserver: (any OperationObserver)?
+
+  /// The information that a new process needs to find the domain.
+  package struct BootstrapInfo: Sendable {
+    package let rootCertificate: [UInt8]
+    /// Processes to connect to first, with "host:port" addresses.
+    package let startFrom: @Sendable () -> [(path: TreePath, addresses: [String])]
+
+    package init(
+      rootCertificate: [UInt8], startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])]
+    ) {
+      self.rootCertificate = rootCertificate
+      self.startFrom = startFrom
+    }
+  }
+
+  package init(
+    _ parts: FilesystemParts, _ openFiles: OpenFiles, introduction: BootstrapInfo, traces: TraceRecorder? = nil,
+    watch: (any OperationObserver)? = nil
+  ) {
+    self.parts = parts
+    self.openFiles = openFiles
+    self.bootstrapInfo = introduction
+    self.traces = traces
+    self.sessionOperationObserver = watch
+  }
+
+  /// The caller of a request: anonymous, or a principal whose credential is in the tree with the same key.
+  func caller(_ context: ServerContext) throws(FilesystemError) -> CallerIdentity { try self.confirm(context.caller) }
+
+  /// Checks that the credential of an authenticated caller is still in the tree. Throws `permissionDenied` if not.
+  func confirm(_ caller: Caller) throws(FilesystemError) -> CallerIdentity {
+    switch caller {
+    case .anonymous: return .anonymous
+    case .credential(let credential):
+      guard self.filesystem.isConfirmed(credential) else { throw .permissionDenied }
+      return credential.identity
+    }
+  }
+
+  package func openSession(
+    request: Blocktree_V1_FilesystemServiceOpenSessionRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_FilesystemServiceOpenSessionResponse {
+    let session = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.filesystem.openSession(owner: OperationContext(caller: caller).writingPrincipal())
+    }
+    return .with { $0.session = Data(session) }
+  }
+
+  package func cancelOperation(
+    request: Blocktree_V1_CancelOperationRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_CancelOperationResponse {
+    let wasApplied = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      let principal = try OperationContext(caller: caller).writingPrincipal()
+      guard let operation = try? OperationID(request.cancelled) else { throw .invalid(field: "cancelled") }
+      return try await self.filesystem.results.cancel(operation, of: principal)
+    }
+    return .with { $0.wasApplied = wasApplied }
+  }
+
+  package func addCredential(
+    request: Blocktree_V1_AddCredentialRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_AddCredentialResponse {
+    let admission = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.credentials.addCredential(
+        Array(request.credential), OperationContext(caller, request),
+        refusesFormerPath: request.refusesFormerPath, mustBeNew: request.mustBeNew)
+    }
+    return .with {
+      $0.joinPackage = .with { join in
+        join.rootCertificate = Data(self.bootstrapInfo.rootCertificate)
+        join.credential = request.credential
+        join.directory = admission.credentialDirectory.message
+        join.generation = admission.generation.rawValue
+        join.above = self.filesystem.ancestorClusters(of: admission.credentialDirectory).map { cluster in
+          .with {
+            $0.generation = cluster.generation.rawValue
+            $0.path = cluster.path.description
+            $0.fileID = cluster.fileID.message
+          }
+        }
+        join.startFrom = self.bootstrapInfo.startFrom().map { process in
+          .with {
+            $0.path = process.path.description
+            $0.addresses = process.addresses
+          }
+        }
+        if let readcap = admission.readcap {
+          join.readcaps = [
+            .with {
+              $0.path = readcap.directory.description
+              $0.fileID = readcap.fileID.message
+              $0.readcap = readcap.readcap.message
+            }
+          ]
+        }
+      }
+    }
+  }
+
+  // MARK: Keys and tasks
+
+  package func grant(
+    request: Blocktree_V1_GrantRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_GrantResponse {
+    let permission = request.permission
+    guard permission <= 7 else { throw FilesystemError.invalid(field: "permission") }
+    let info = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.grants.grantPermission(
+        TreePath(request: request.path), to: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
+        Permission(rawValue: UInt8(permission)), withKey: request.withKey,
+        OperationContext(caller, request))
+    }
+    return .with { $0.info = info.message }
+  }
+
+  package func revoke(
+    request: Blocktree_V1_RevokeRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RevokeResponse {
+    let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.grants.revoke(
+        TreePath(request: request.path), from: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
+        OperationContext(caller, request))
+    }
+    return .with {
+      $0.info = info.message
+      if let task { $0.task = task.message }
+    }
+  }
+
+  package func rekey(
+    request: Blocktree_V1_RekeyRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RekeyResponse {
+    let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.grants.rekey(
+        TreePath(request: request.path), OperationContext(caller, request))
+    }
+    return .with {
+      $0.info = info.message
+      $0.task = task.message
+    }
+  }
+
+  package func cutOff(
+    request: Blocktree_V1_CutOffRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_CutOffResponse {
+    let info = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.grants.cutOff(
+        TreePath(request: request.path), request.isCutOff,
+        OperationContext(caller, request))
+    }
+    return .with { $0.info = info.message }
+  }
+
+  package func drain(
+    request: Blocktree_V1_DrainRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_DrainResponse {
+    let path = try TreePath(request: request.path)
+    let task =
+      request.cancel
+      ? try await self.parts.drains.cancelDrain(path, for: self.caller(context))
+      : try await self.parts.drains.beginDrain(path, for: self.caller(context))
+    return .with { $0.task = task.message }
+  }
+
+  package func listTasks(
+    request: Blocktree_V1_ListTasksRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListTasksResponse {
+    let path = request.path.isEmpty ? TreePath.root : try TreePath(request: request.path)
+    let tasks = try await RetryBudget.begin { () async throws(FilesystemError) in
+      try await self.parts.tasks.tasks(at: path, for: self.caller(context))
+    }
+    return .with { $0.tasks = tasks.map(\.message) }
+  }
+
+  private static func accessEntrySubject(
+    _ path: String, isGroup: Bool
+  ) throws(FilesystemError) -> AccessEntry.Subject {
+    let path = try TreePath(request: path)
+    return isGroup ? .group(path) : .principal(path)
+  }
+
+  // MARK: Streams
+
+  package func read(
+    request: Blocktree_V1_ReadRequest, response: RPCWriter<Blocktree_V1_ReadResponse>, context: ServerContext
+  ) async throws {
+    try await self.read(request, context) { try await response.write($0.message) }
+  }
+
+  func read(
+    _ request: Blocktree_V1_ReadRequest, _ context: ServerContext,
+    write: @Sendable (FastReadResponse) async throws -> Void
+  ) async throws {
+    let caller = try self.caller(context)
+    if request.findsHoles {
+      let response = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+        try await self.readInOneMessage(request, caller)
+      }
+      return try await write(.other(response))
+    }
+    var (reader, bytes) = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+      try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
+        let count = min(request.byteCount(in: reader.info), UInt64(Self.readByteCount))
+        return try await reader.reading(offset: request.offset, count: Int(count))
+      }
+    }
+    var judged = self.filesystem.now()
+    try await write(.info(reader.info.message))
+    let end = request.offset + request.byteCount(in: reader.info)
+    func count(from offset: UInt64) -> Int { Int(min(end - offset, UInt64(Self.readByteCount))) }
+    var offset = request.offset
+    while !bytes.isEmpty {
+      offset += UInt64(bytes.count)
+      // Most files are small, and starting a task would take longer than sending this piece.
+      guard offset < end else { return try await self.send(bytes, write) }
+      // Read and decrypt the next piece while this one is being sent.
+      let (present, start, wanted) = (reader, offset, count(from: offset))
+      async let next = present.reading(offset: start, count: wanted)
+      try await self.send(bytes, write)
+      // Check regularly that the caller may still read the file.
+      if self.filesystem.now() - judged >= Self.permissionCheckInterval {
+        try await self.requireReadable(request, as: reader.info.fileID, caller)
+        judged = self.filesystem.now()
+      }
+      (reader, bytes) = try await next
+    }
+  }
+
+  private func send(
+    _ bytes: [UInt8], _ write: (FastReadResponse) async throws -> Void
+  ) async throws {
+    // The transport is fastest with messages of this size.
+    for start in stride(from: 0, to: bytes.count, by: SectorLimits.messageByteCount) {
+      let part = bytes[start..<min(start + SectorLimits.messageByteCount, bytes.count)]
+      self.parts.noteSent(plain: part.count)
+      try await write(.data(part))
+    }
+  }
+
+  /// Nanoseconds between permission checks while a file is being sent.
+  private static let permissionCheckInterval: Int64 = 2_000_000_000
+
+  /// Requires that the caller may still read the file. Other errors do not stop the transfer: the version stays
+  /// available even if the file was removed or cannot be looked up now.
+  private func requireReadable(
+    _ request: Blocktree_V1_ReadRequest, as file: FileID, _ caller: CallerIdentity
+  ) async throws(FilesystemError) {
+    do throws(FilesystemError) {
+      if request.openFile.isEmpty {
+        let found = try await self.parts.handles.file(FileReference(request), for: caller)
+        guard found.inode.fileID != file || found.permitted.contains(.read) else { throw .permissionDenied }
+      } else {
+        _ = try await self.reader(request, caller)
+      }
+    } catch {
+      if case .permissionDenied = error { throw error }
+    }
+  }
+
+  /// The most bytes to read from the store at once.
+  private static let readByteCount = FileReads.readByteCountMax
+
+  package func write(
+    request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
+  ) async throws -> Blocktree_V1_WriteResponse {
+    // The client may be unable to resend the stream, so this process finishes the write even if it is not the leader.
+    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
+      // A leader has already applied all removals of credentials.
+      let isCurrent = self.filesystem.member?.isLeading ?? true
+      return try await self.write(
+        request, isCurrent ? self.caller(context) : self.recheckedCaller(context), isForLeader: context.requiresLeader)
+    }
+  }
+
+  /// - Parameter isForLeader: whether the caller follows `NOT_LEADER`.
+  func write(
+    _ request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, _ caller: CallerIdentity,
+    isForLeader: Bool = true
+  ) async throws -> Blocktree_V1_WriteResponse {
+    var iterator = request.makeAsyncIterator()
+    var messages = try await WriteMessages(first: iterator.next(), rest: iterator)
+    let first = messages.first
+    let header = first.header
+    let path = try WriteTarget(header)
+    let attributes = try AttributeChange(header, of: path)
+    let mode = try header.requestedMode
+    let replaced = try header.expectedFile
+    let asked = try OperationContext(caller, header, content: nil)
+    var info: FileInfo
+    switch header.writeMode {
+    case .replace, .create, .copy, .replaceUnchanged:
+      let modified = try header.requestedModificationTime
+      var upload = try await self.parts.uploads.beginUpload(
+        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
+        takesName: header.replacesSymbolicLink, replaced: replaced, asked)
+      if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
+      do {
+        // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
+        if isForLeader, header.hasOperation { try await self.filesystem.requireLeading() }
+        var piece = ReceivedDataAndZeros(data: Array(first.data), zeros: first.zeros)
+        var hasMore = try await Self.receivePiece(&piece, from: &messages)
+        while true {
+          // Seal and store one piece while the next one is being received.
+          let present = upload
+          let received = piece
+          async let stored = present.appending(received.data, zeros: received.zeros)
+          piece = ReceivedDataAndZeros()
+          if hasMore { hasMore = try await Self.receivePiece(&piece, from: &messages) }
+          upload = try await stored
+          if piece.isEmpty, !hasMore { break }
+        }
+        // An aborted stream must not create a truncated file.
+        try Task.checkCancellation()
+        upload.request = try OperationContext(caller, header, content: messages.checksum)
+        // After an election, the client sends a short file to the new leader. Commits from here would keep losing
+        // against the writes that the leader performs in the same directory.
+        let isSentAgain = isForLeader && header.hasOperation && !upload.hasSealedPiece
+        let forwards = WriteForwardingVolume.forwardsToLeader && !isSentAgain
+        info = try await WriteForwardingVolume.$forwardsToLeader.withValue(forwards) {
+          try await RetryBudget.begin { () async throws(FilesystemError) in try await upload.finish(modified: modified)
+          }
+        }
+      } catch {
+        await upload.abandon()
+        throw error
+      }
+    case .atOffset, .append:
+      let former = try header.precedingOperation
+      if header.hasOperation {
+        // Only an open file supports operation ids here, because its write is one atomic step.
+        guard case .openFile(let file) = path, let operation = asked.operation else {
+          throw FilesystemError.invalid(field: "operation")
+        }
+        info = try await self.openFiles.delayingDependentWrites(operation, to: file, for: caller) {
+          // Renew the lease with each message: a slow write can outlast the lease, and the client's other messages wait
+          // behind it.
+          let data = try await Self.collectWriteData(of: header.stepByteCount, first, &messages) {
+            self.openFiles.renewLease(file, for: caller)
+          }
+          return try await self.writeAtomically(
+            data[...], to: path, at: header.writeMode == .append ? nil : header.offset, setting: attributes,
+            after: former, OperationContext(caller, header, content: messages.checksum))
+        }
+        break
+      }
+      info = try await self.writeInPlace(
+        first, &messages, header: header, mode: mode, path: path, setting: attributes, caller)
+    case .enlarge:
+      info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
+    case .unspecified, .UNRECOGNIZED: throw FilesystemError.invalid(field: "write_mode")
+    }
+    return .with { $0.info = info.message }
+  }
+
+  /// Receives the data for one atomic write.
+  ///
+  /// - Parameter heard: called after each message.
+  private static func collectWriteData(
+    of byteCount: UInt32, _ first: Blocktree_V1_WriteRequest,
+    _ messages: inout WriteMessages, heard: () -> Void
+  ) async throws -> [UInt8] {
+    let limit = FileWrites.openFileWriteByteCountMax
+    guard byteCount <= limit else { throw FilesystemError.tooLarge("data", limit: limit, found: Int(byteCount)) }
+    var data: [UInt8] = []
+    data.reserveCapacity(Int(byteCount))
+    data += first.data
+    while data.count <= byteCount, let message = try await messages.next() {
+      data += message.data
+      heard()
+    }
+    try Task.checkCancellation()
+    // An aborted stream must not write incomplete data.
+    guard data.count == byteCount else { throw FilesystemError.invalid(field: "step_byte_count") }
+    return data
+  }
+
+  /// A piece of a file that is being received: data, and the number of zeros after it.
+  private struct ReceivedDataAndZeros {
+    var data: [UInt8] = []
+    var zeros: UInt64 = 0
+    var isEmpty: Bool { self.data.isEmpty && self.zeros == 0 }
+  }
+
+  /// Receives messages until the piece is complete; false when the stream has ended.
+  private static func receivePiece(
+    _ piece: inout ReceivedDataAndZeros,
+    from messages: inout WriteMessages
+  ) async throws -> Bool {
+    if piece.isEmpty { piece.data.reserveCapacity(Upload.bufferByteCount + SectorLimits.messageByteCount) }
+    while piece.data.count < Upload.bufferByteCount, piece.zeros == 0 {
+      guard let message = try await messages.next() else { return false }
+      piece.data.append(contentsOf: message.data)
+      piece.zeros = message.zeros
+    }
+    return true
+  }
+
+  /// Writes in atomic steps. Combines small messages, so that each does not need its own commit. An append
+  /// to a path creates a missing file.
+  ///
+  /// - Parameter attributes: attributes to set in the last step.
+  private func writeInPlace(
+    _ first: Blocktree_V1_WriteRequest,
+    _ messages: inout WriteMessages,
+    header: Blocktree_V1_WriteHeader, mode: Mode, path: WriteTarget, setting attributes: AttributeChange?,
+    _ caller: CallerIdentity
+  ) async throws -> FileInfo {
+    /// Nil for the end of the file: clients may send any offset with an append.
+    var offset = header.writeMode == .append ? nil : header.offset
+    var buffer = Array(first.data)
+    var info: FileInfo?
+    var attributes = attributes
+    while true {
+      let message = try await messages.next()
+      if let message { buffer += message.data }
+      while buffer.count >= FileWrites.writeByteCountMax
+        || message == nil && (!buffer.isEmpty || info == nil || attributes != nil)
+      {
+        try Task.checkCancellation()
+        let step = buffer.prefix(FileWrites.writeByteCountMax)
+        // The last step is known only when the stream has ended, so it may have no data.
+        let isLast = message == nil && step.count == buffer.count
+        let request = OperationContext(caller: caller)
+        let (setting, file) = (isLast ? attributes : nil, offset == nil ? nil : info?.fileID)
+        info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
+          if offset == nil, info == nil, case .path(let path) = path {
+            return try await self.append(step, to: path, mode: mode, unix: header.requestedUnix, request)
+          }
+          // Another file may have taken the name since the first step. The rest would damage it.
+          return try await self.writeAtomically(step, to: path, at: offset, setting: setting, in: file, request)
+        }
+        if isLast { attributes = nil }
+        offset? += UInt64(step.count)
+        buffer.removeFirst(step.count)
+      }
+      if message == nil, let info { return info }
+    }
+  }
+}

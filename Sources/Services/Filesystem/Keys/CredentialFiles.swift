@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Foundation
+package import Inodes
+internal import Sectors
+package import Trust
+
+/// Adds and replaces the credential files of people and processes.
+package struct CredentialFiles: Sendable {
+  let core: Filesystem
+  let keys: KeyRotation
+
+  /// Adds a credential file to the tree, or replaces an older one. An authority for the path must have signed it, and
+  /// the caller must be allowed to write its directory. A process with the filesystem service gets the directory's key.
+  ///
+  /// If the new credential has other keys, all keys that its principal had readcaps for are replaced. The principal
+  /// gets readcaps for the new ones only if a person has replaced their own credential, which proves possession of the
+  /// old keys.
+  ///
+  /// - Parameters:
+  ///   - refusesFormerPath: whether to refuse a new person the path of a removed one, whose files and permissions the
+  ///     new person would inherit.
+  ///   - mustBeNew: whether to throw `alreadyExists` instead of replacing a credential file.
+  /// - Throws: `badCredential` when the credential does not verify; `credentialNotNewer`; `sector`
+  ///   (`credentialOutdated`) when it is older than one that was removed from the path; `formerPrincipal`; `notFound`
+  ///   when the directory does not exist.
+  package func addCredential(
+    _ bytes: [UInt8], _ request: OperationContext, refusesFormerPath: Bool = false, mustBeNew: Bool = false
+  ) async throws(FilesystemError) -> JoinData {
+    _ = try request.writingPrincipal()
+    let member = try await self.core.requireMember()
+    let file: CredentialFile
+    let verified: VerifiedCredentialFile
+    do throws(TrustError) {
+      file = try CredentialFile(bytes: bytes)
+      verified = try file.verify(
+        with: member.verifier, at: Date(timeIntervalSince1970: Double(self.core.now()) / 1e9))
+    } catch {
+      throw .badCredential(error.rawValue)
+    }
+    guard bytes.count <= RecordLimits.credentialByteCountMax else {
+      throw .tooLarge("credential", limit: RecordLimits.credentialByteCountMax, found: bytes.count)
+    }
+    guard let directory = verified.credential.path.parent else { throw .badCredential("PATH_NOT_COVERED") }
+    // The parent cluster stores the credential files in the home, and must add them if it has the home's key.
+    if directory == self.core.home.path, !directory.isRoot, try await !self.core.isCutOff(self.core.home.fileID) {
+      throw self.core.parentRedirection(upTo: nil)
+    }
+    // Wait for this process's renames of directories, which would conflict. `storeCredential` detects renames by other
+    // members.
+    let joinData = try await self.core.directoryMoveQueue.runExclusively { () async throws(FilesystemError) in
+      try await self.core.retryingPathLookup { () throws(FilesystemError) -> JoinData? in
+        try await self.storeCredential(
+          file, verified, in: directory, request, refusesFormerPath: refusesFormerPath, mustBeNew: mustBeNew)
+      }
+    }
+    if verified.services.contains(.sector) { await InheritedTrashRules(filesystem: self.core).update(directory) }
+    return joinData
+  }
+
+  /// Stores a verified credential file; nil when the directory was removed meanwhile.
+  private func storeCredential(
+    _ file: CredentialFile, _ verified: VerifiedCredentialFile, in directory: TreePath, _ request: OperationContext,
+    refusesFormerPath: Bool, mustBeNew: Bool
+  ) async throws(FilesystemError) -> JoinData? {
+    let path = verified.credential.path
+    let member = try await self.core.requireMember()
+    // This member must know all removals of credentials that another member has acknowledged.
+    do { try await member.waitUntilCurrent() } catch {
+      throw FilesystemError(error, sectorSize: member.sectorSize)
+    }
+    // The caller must be able to reach the directory. This process need not: directories can be closed to it.
+    let (parent, name, place) = try await self.core.resolveParentAndName(
+      path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
+    // The credential is valid only at its own path, so symbolic links are not allowed.
+    guard place.path == path else { throw .notDirectory }
+    let volume = try await self.core.volumes.volume(of: parent.fileID)
+    let fileID = try await self.core.numbers.next(in: volume)
+    guard let key = parent.key else { throw .noKey(parent.fileID) }
+    var readcap: Readcap?
+    if verified.services.contains(.filesystem) {
+      readcap = try self.core.makeReadcap(key, of: parent.fileID, to: verified.agreementKey, at: path)
+    }
+    let owner = try request.writingPrincipal()
+    let contentID = Filesystem.randomContentID()
+    let change = DirectoryChangeRequest(operation: request.identifiedOperation, estimatedByteCount: volume.sectorSize) {
+      [readcap] edit throws(FilesystemError) in
+      edit.caller = request.caller
+      // The authority's signature proves who the principal is. The caller still needs permission to add the file now,
+      // because old credentials that were removed are known to many principals.
+      try edit.requirePermission([.write, .execute], in: parent, place.access)
+      let present = try await edit.entry(name, in: parent)
+      guard present == nil || !mustBeNew else { throw .alreadyExists }
+      let about: FileID
+      var unrecorded: FormerCredential?
+      do throws(SectorError) { if present == nil { unrecorded = try member.announcedRemoval(at: path) } } catch {
+        throw .sector(error)
+      }
+      if refusesFormerPath, let former = unrecorded ?? member.credentials.formerPerson(at: path), former.kind == .user,
+        former.keyID != verified.credential.keyID, verified.credential.kind == .user
+      {
+        throw .formerPrincipal(removed: former.removedAtNanoseconds)
+      }
+      if let present {
+        about = present.fileID
+        try await edit.replaceCredential(present, by: file)
+      } else {
+        let refused = [member.credentials.highestRefusedSerial(at: path), unrecorded?.serial].compactMap(\.self).max()
+        if let refused, file.claims.serial <= refused {
+          throw .sector(.credentialOutdated(path, refused: refused))
+        }
+        about = fileID
+        // The credential contains its path, so no directory above it may be renamed. (Directories above this process's
+        // own credential cannot be renamed anyway.)
+        for directory in place.directories.dropFirst() {
+          // The directory was removed after the path was resolved, and its contents were moved.
+          guard try await edit.originalRecord(directory) != nil else { throw .keyOutdated(directory) }
+          try await edit.advanceVersion(directory)
+        }
+        // Do not replace compromised keys here: that would wait for the queues of other directories, and could
+        // deadlock.
+        let again = try await self.core.resolvedPath(
+          of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
+        guard again.directories == place.directories else { throw .keyOutdated(parent.fileID) }
+        try await edit.createCredential(
+          name: name, fileID: fileID, in: parent, bytes: file.bytes, owner: owner, contentID: contentID,
+          sectorSize: volume.sectorSize)
+      }
+      if let readcap { try await edit.add(readcap, to: parent.fileID) }
+      return about
+    }
+    let old = try await self.keys.credentialFile(at: place)
+    return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
+      var record: InodeRecord?
+      if let old, !mustBeNew, old.claims.agreementKey != file.claims.agreementKey {
+        let isOwn = verified.credential.kind == .user && request.caller == .principal(path)
+        try await self.keys.removeOrReplaceCredentialAndRekey(
+          path, old, in: parent, isReplaced: true, by: isOwn ? file.claims.agreementKey : nil
+        ) { () throws(FilesystemError) in
+          record = try await self.core.commitDirectoryChange(parent, change)
+        }
+      } else {
+        record = try await self.core.commitDirectoryChange(parent, change)
+      }
+      // Read the directory after the commit: it may just have been taken back from its cluster.
+      guard let record, let home = try await self.core.newestRecord(parent.fileID) else { throw .notFound }
+      return JoinData(
+        file: FileInfo(record), readcap: readcap.map { (directory, parent.fileID, $0) },
+        credentialDirectory: parent.fileID,
+        generation: home.attributes.part.servedByGeneration ?? parent.fileID.generation)
+    }
+  }
+}
+
+extension Edit {
+  /// Creates a credential file. It is signed, not encrypted.
+  mutating func createCredential(
+    name: PathComponent, fileID: FileID, in parent: InodeState, bytes: [UInt8], owner: TreePath, contentID: [UInt8],
+    sectorSize: Int
+  ) async throws(FilesystemError) {
+    let content = ContentPart(
+      fileID: fileID, version: 1, sectorSize: sectorSize, contentID: contentID,
+      modified: self.time)
+    try await self.createInode(
+      DirectoryEntry(name: name, fileID: fileID, type: .credential, key: nil), in: parent, content: content,
+      mode: Mode(truncating: 0o644), owner: owner, credential: bytes)
+  }
+
+  /// Replaces a credential file by a newer one.
+  mutating func replaceCredential(_ entry: DirectoryEntry, by file: CredentialFile) async throws(FilesystemError) {
+    guard entry.type == .credential else { throw .alreadyExists }
+    var draft = try await self.draft(entry.fileID)
+    guard let old = draft.old.flatMap({ try? CredentialFile(bytes: $0.credential) }) else {
+      throw .dataLoss(entry.fileID, .record)
+    }
+    guard file.claims.serial > old.claims.serial else {
+      throw .credentialNotNewer(than: old.claims.serial)
+    }
+    draft.credential = file.bytes
+    if let attributes = draft.currentAttributes {
+      draft.change(attributes, at: self.time, actingFor: self.actingFor)
+    }
+    self.put(draft)
+  }
+
+  /// Adds a readcap to a directory, and replaces readcaps for the same principal and key. Readcaps for the principal's
+  /// former keys stay until they are revoked, which also gives the directory a new key.
+  mutating func add(_ readcap: Readcap, to directory: FileID) async throws(FilesystemError) {
+    var draft = try await self.draft(directory)
+    guard var attributes = draft.currentAttributes else { throw .dataLoss(directory, .record) }
+    attributes.readcaps.removeAll { $0.principal == readcap.principal && $0.recipientKeyID == readcap.recipientKeyID }
+    // Refuse a readcap with a former key: its principal could not read data that is encrypted from now on.
+    guard draft.currentContent?.keyEpoch == readcap.epoch else { throw .keyOutdated(directory) }
+    guard attributes.readcaps.count < RecordLimits.readcapsMax else { throw .limitReached("readcaps") }
+    attributes.readcaps.append(readcap)
+    draft.change(attributes, at: self.time, actingFor: self.actingFor)
+    self.put(draft)
+  }
+}
+
+/// The information that a new principal needs to start, in addition to its credential.
+package struct JoinData: Sendable {
+  package let file: FileInfo
+  /// The directory's key, sealed to the new process; nil if the process does not host the filesystem service.
+  package let readcap: (directory: TreePath, fileID: FileID, readcap: Readcap)?
+  package let credentialDirectory: FileID
+  /// The generation that stores new files in that directory.
+  package let generation: Generation
+}

@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import Sectors
+package import Trust
+
+/// Gives and revokes permissions and keys.
+package struct Grants: Sendable {
+  let core: Filesystem
+  let keys: KeyRotation
+  let tasks: TaskQueue
+  let versions: Versions
+
+  /// Gives a principal or group a permission for a file and, with `withKey`, gives a principal the file's key.
+  ///
+  /// - Throws: `noKey` when this process does not have the key; `notFound` when the principal's credential file does
+  ///   not exist.
+  package func grantPermission(
+    _ path: TreePath, to subject: AccessEntry.Subject, _ permission: Permission, withKey: Bool,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    let writer = try request.writingPrincipal()
+    _ = try await self.core.requireMember()
+    guard !permission.isEmpty else { throw .invalid(field: "permission") }
+    var recipient: (path: TreePath, key: AgreementPublicKey)?
+    if withKey {
+      guard case .principal(let principal) = subject else { throw .invalid(field: "with_key") }
+      guard permission.contains(.read) else { throw .invalid(field: "permission") }
+      guard let key = await self.core.agreementKey(of: principal) else { throw .notFound }
+      recipient = (principal, key)
+    }
+    return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      guard
+        let (place, state, known, _) = try await self.core.attemptFileLookup(
+          path, for: request.caller, follow: true, needsMember: true)
+      else { return nil }
+      try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
+      guard state.type != .credential else { throw .wrongType }
+      // A directory's key also opens other owners' files below, so only the owner of the root directory may share it.
+      if withKey, state.type == .directory, try await !self.core.ownsRootDirectory(writer) { throw .permissionDenied }
+      if let info = try await self.resultOfEarlierAttempt(request, state.fileID) { return info }
+      var readcap: Readcap?
+      if let recipient {
+        let key = try await self.requireKey(state, known.record, at: place, path)
+        readcap = try self.core.makeReadcap(key, of: state.fileID, to: recipient.key, at: recipient.path)
+      }
+      var edit = Edit(self.core, caller: request.caller)
+      guard try await edit.originalRecord(state.fileID) != nil else { return nil }
+      try await edit.complete(request.identifiedOperation, about: state.fileID)
+      try await edit.replaceAccessEntry(of: state.fileID, for: subject, permission)
+      if let readcap { try await edit.add(readcap, to: state.fileID) }
+      return try await self.core.commit(&edit)?[state.fileID].map { FileInfo($0) }
+    }
+  }
+
+  /// Removes a principal or group from a file's access list. If the principal has the file's key, also removes its
+  /// readcaps and replaces the key.
+  ///
+  /// - Returns: the file and, if the principal had the key, the task that replaces all keys below.
+  package func revoke(
+    _ path: TreePath, from subject: AccessEntry.Subject, _ request: OperationContext
+  ) async throws(FilesystemError) -> (info: FileInfo, task: TaskProgress?) {
+    let writer = try request.writingPrincipal()
+    _ = try await self.core.requireMember()
+    return try await self.core.retryingPathLookup {
+      () throws(FilesystemError) -> (info: FileInfo, task: TaskProgress?)? in
+      guard
+        let (place, state, known, _) = try await self.core.attemptFileLookup(
+          path, for: request.caller, follow: true, needsMember: true)
+      else { return nil }
+      try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
+      guard state.type != .credential else { throw .wrongType }
+      if case .principal(let principal) = subject, state.type == .file {
+        try await self.versions.revokeKeys(of: known.record, at: place, from: principal, writer)
+      }
+      if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
+        // The earlier attempt may have failed after its commit, and its task may have ended before that commit. The
+        // stored result does not tell whether the principal had the key.
+        guard case .principal = subject, let key = state.key,
+          key.epoch > 1 || place.found?.entry?.isMarkedCompromised == true
+        else { return (info, nil) }
+        return (info, try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
+      }
+      if case .principal(let principal) = subject,
+        known.record.attributes.part.readcaps.contains(where: { $0.principal == principal })
+      {
+        try self.requireOtherKeyHolders(than: principal, known.record)
+        _ = try await self.requireKey(state, known.record, at: place, path)
+        let (info, task) = try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .revocationBy(writer)) {
+          () throws(FilesystemError) in
+          try await self.keys.rotateKey(of: state.fileID, at: path, request) {
+            $0.principal != principal
+          } changing: {
+            edit, record throws(FilesystemError) in
+            // A file that has replaced this one meanwhile has taken over its readcaps.
+            if state.type == .file, record.links.part.version != known.record.links.part.version {
+              throw .keyOutdated(record.fileID)
+            }
+            try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
+          }
+        }
+        return (info, task)
+      }
+      var edit = Edit(self.core, caller: request.caller)
+      // The file may have been replaced meanwhile, or the principal may have got the key.
+      guard let record = try await edit.originalRecord(state.fileID), record.version == known.record.version else {
+        return nil
+      }
+      guard record.attributes.part.rules.entries.contains(where: { $0.subject == subject }) else {
+        return (FileInfo(record), nil)
+      }
+      try await edit.complete(request.identifiedOperation, about: state.fileID)
+      try await edit.replaceAccessEntry(of: state.fileID, for: subject, [])
+      return try await self.core.commit(&edit)?[state.fileID].map { (FileInfo($0), nil) }
+    }
+  }
+
+  /// Replaces the key of a file or directory. A background task then replaces all keys below.
+  package func rekey(
+    _ path: TreePath, _ request: OperationContext
+  ) async throws(FilesystemError) -> (info: FileInfo, task: TaskProgress) {
+    let writer = try request.writingPrincipal()
+    _ = try await self.core.requireMember()
+    let (place, state, known, _) = try await self.core.resolveExistingFile(
+      path, for: request.caller, follow: true, needsMember: true)
+    try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
+    guard state.type != .credential else { throw .wrongType }
+    _ = try await self.requireKey(state, known.record, at: place, path)
+    if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
+      return (info, try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
+    }
+    return try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .principal(writer)) {
+      () throws(FilesystemError) in
+      try await self.keys.rotateKey(of: state.fileID, at: path, request) { _ in true }
+    }
+  }
+
+  /// Cuts a directory off by removing its key from the parent directory, or undoes that. Also replaces the key.
+  package func cutOff(
+    _ path: TreePath, _ isCutOff: Bool, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    let writer = try request.writingPrincipal()
+    _ = try await self.core.requireMember()
+    let (place, state, known, _) = try await self.core.resolveExistingFile(
+      path, for: request.caller, follow: true, needsMember: true)
+    try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
+    guard state.type == .directory else { throw .notDirectory }
+    // The parent cluster stores the entry of the home. The root directory has none.
+    guard place.parentWithinHome != nil else {
+      throw self.core.home.path.isRoot ? .invalid(field: "path") : self.core.parentRedirection(upTo: nil)
+    }
+    guard known.record.attributes.part.isCutOff != isCutOff else {
+      // The task of an earlier attempt may have ended before that attempt's commit.
+      if !isCutOff, try await self.resultOfEarlierAttempt(request, state.fileID) != nil {
+        _ = try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer))
+      }
+      return FileInfo(known.record)
+    }
+    func change() async throws(FilesystemError) -> FileInfo {
+      try await self.keys.rotateKey(of: state.fileID, at: path, request, entry: isCutOff ? .without : .with) { _ in
+        true
+      } changing: {
+        edit, record throws(FilesystemError) in
+        // A drain copies the contents to where the parent's key opens them, and makes the originals unreadable.
+        if isCutOff, try self.tasks.isDrainingAtOr(below: place.path) { throw .drainRefused(.underWay) }
+        try await edit.setCutOffAttribute(record.fileID, isCutOff)
+      }
+    }
+    if isCutOff {
+      try self.requireOtherKeyHolders(than: nil, known.record)
+      return try await change()
+    }
+    guard state.key != nil else { throw .noKey(state.fileID) }
+    return try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .revocationBy(writer), change).0
+  }
+
+  // MARK: -
+
+  /// The key of a file or directory. Redirects to a cut-off directory's own processes, which have its key.
+  private func requireKey(
+    _ state: InodeState, _ record: InodeRecord, at place: ResolvedPath, _ asked: TreePath
+  ) async throws(FilesystemError) -> FileKey {
+    if let key = state.key { return key }
+    try await self.core.redirectIfServedElsewhere(
+      record, at: place.path, then: place.path == asked ? nil : place.path, needsMember: true)
+    throw .noKey(state.fileID)
+  }
+
+  private func requireFileOrRootOwner(
+    of record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity
+  ) async throws(FilesystemError) {
+    try self.core.requirePermission([], of: record, at: place, for: caller)
+    try await self.core.requireFileOrRootOwner(of: record, caller)
+  }
+
+  /// Throws if a cut-off directory would have no readcap left that can get the next key, because its data would be
+  /// lost.
+  ///
+  /// - Parameter principal: the principal that loses its readcaps; nil if the directory is about to be cut off.
+  private func requireOtherKeyHolders(than principal: TreePath?, _ record: InodeRecord) throws(FilesystemError) {
+    let attributes = record.attributes.part
+    guard attributes.isCutOff || principal == nil else { return }
+    guard attributes.readcaps.contains(where: { $0.principal != principal && !$0.recipientPublicKey.isEmpty }) else {
+      throw .invalid(field: principal == nil ? "is_cut_off" : "principal")
+    }
+  }
+
+  private func resultOfEarlierAttempt(_ request: OperationContext, _ file: FileID) async throws(FilesystemError)
+    -> FileInfo?
+  {
+    guard try await self.core.results.find(request.identifiedOperation, in: file.generation) != nil
+    else { return nil }
+    return try await self.core.newestRecord(file).map { FileInfo($0) }
+  }
+}

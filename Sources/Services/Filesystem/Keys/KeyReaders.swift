@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+// The key of a directory opens everything below it, regardless of the modes. So moving or linking a file into such a
+// directory may let principals read the file although its mode forbids that.
+extension Edit {
+  /// Requires that a new parent directory does not let more principals read a file than its mode allows.
+  ///
+  /// - Parameters:
+  ///   - present: the directories from the home to the file's present parent.
+  ///   - new: the directories from the home to the new parent.
+  ///   - isAccepted: whether the caller accepts more readers. This counts only for the file's owner and the owner of
+  ///     the root directory. For a directory it counts only for the latter, because other owners' files in it would
+  ///     become readable, too.
+  /// - Throws: `moreReaders`.
+  mutating func requireNoMoreReaders(
+    of file: FileID, from present: [FileID], to new: [FileID], isAccepted: Bool
+  ) async throws(FilesystemError) {
+    guard present != new, let caller = self.caller.path else { return }
+    let gained = try await self.readcapHolders(of: Filesystem.unsharedAncestors(new, for: present))
+    let lost = try await self.readcapHolders(of: Filesystem.unsharedAncestors(present, for: new))
+    var readers = gained.readers.subtracting(lost.readers)
+    // Read the directories that both paths share only if they matter, because another cluster may store them.
+    if !readers.isEmpty || gained.isOpen && !lost.isOpen {
+      let common = Array(new.prefix(new.count - Filesystem.unsharedAncestors(new, for: present).count))
+      let above = try await self.readcapHolders(of: common).readers
+      if lost.isOpen {
+        readers.subtract(above)
+      } else if gained.isOpen {
+        readers.formUnion(above.subtracting(lost.readers))
+      }
+    }
+    guard !readers.isEmpty, let attributes = try await self.draft(file).currentAttributes else { return }
+    for readcap in attributes.readcaps { readers.remove(readcap.principal) }
+    if attributes.type != .directory {
+      // Principals who may read the file by its mode are not new readers.
+      readers = readers.filter { reader in
+        !attributes.rules.permits(.read, caller: .principal(reader))
+      }
+    }
+    guard !readers.isEmpty else { return }
+    let ownsDomain = try await self.filesystem.ownsRootDirectory(caller)
+    let ownsFile = attributes.type != .directory && attributes.rules.owner == caller
+    if ownsDomain || ownsFile {
+      // A process that serves the new directory needs the key, and the caller knows that.
+      readers = readers.filter { !self.isProcess($0) }
+      if isAccepted || readers.isEmpty { return }
+    }
+    throw .moreReaders(readers.sorted())
+  }
+
+  /// Finds the principals who can read the last of several nested directories.
+  ///
+  /// - Returns: `readers` are those with a readcap for one of the directories. `isOpen` says whether the key of the
+  ///   directory above them opens the last one, too.
+  private mutating func readcapHolders(
+    of directories: [FileID]
+  ) async throws(FilesystemError) -> (readers: Set<TreePath>, isOpen: Bool) {
+    var readers: Set<TreePath> = []
+    for directory in directories.reversed() {
+      guard let record = try await self.originalRecord(directory) else { throw .contended }
+      readers.formUnion(record.attributes.part.readcaps.map(\.principal))
+      if record.attributes.part.isCutOff { return (readers, false) }
+    }
+    return (readers, true)
+  }
+
+  /// Whether a process has this path, as far as this cluster knows.
+  private func isProcess(_ path: TreePath) -> Bool {
+    self.filesystem.member?.credentials.entry(path)?.credential.claims.services.isEmpty == false
+  }
+}

@@ -1,0 +1,434 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import GRPCProtobuf
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+// Replaces the keys of everything below a directory, in the background. First replaces the keys, which is fast and
+// protects all future writes. Then seals the old sectors with the new keys. A run needs no saved state: entries show
+// which keys are compromised, and records show which former keys are still needed.
+extension KeyRotation {
+  /// - Returns: a message for people about files that keep their keys; empty if none do.
+  func rekey(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
+    var run = RekeyRun(keys: self, progress: progress)
+    // Resolve the path only to register the clusters on the way.
+    _ = try? await self.core.resolvedPath(
+      of: task.path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true)
+    if let holder = task.revokedPrincipal {
+      let present = try await self.credentialFile(at: holder.principal)?.claims.agreementKey
+      if let present, holder.keyID.map({ $0 == Digest32(sha256: present.x963Representation) }) ?? true {
+        // The credential still exists: it is about to be removed, or the removal has failed.
+        guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }
+        return ""
+      }
+      for _ in 0..<Self.rekeyRoundsMax {
+        run.beginRound()
+        progress.set(step: "withdrawing the keys of \(holder.principal)")
+        try await run.revokeReadcaps(holder, from: task.file)
+        if run.skippedNoChangingFile { break }
+      }
+      guard run.skippedNoChangingFile else { throw .contended }
+    }
+    let withdrawn = run.problem
+    // Repeat for files that were changing during a round. The rounds share no `RetryBudget`, because a tree can have
+    // any number of files, and each may need retries.
+    for _ in 0..<Self.rekeyRoundsMax {
+      run.beginRound()
+      progress.set(step: "making new keys")
+      try await run.rotateCompromisedKeys(at: task.file)
+      progress.set(step: "sealing anew")
+      try await run.resealTree(at: task.file)
+      if run.skippedNoChangingFile {
+        try run.throwIfUnreachable()
+        return [withdrawn, run.problem].filter { !$0.isEmpty }.joined(separator: "; ")
+      }
+    }
+    throw .contended
+  }
+
+  private static let rekeyRoundsMax = 4
+  /// Nanoseconds after which a removal that has not happened counts as failed.
+  private static let credentialRemovalTimeout: Int64 = 600_000_000_000
+}
+
+/// One run over all files of a task.
+private struct RekeyRun {
+  let keys: KeyRotation
+  var filesystem: Filesystem { self.keys.core }
+  let progress: TaskProgress
+  /// The first problem of this round, as a message for people. Out of date while `problemCount` is 0.
+  private var firstProblem = ""
+  private var problemCount = 0
+  /// Whether no file was skipped because it was changing.
+  private(set) var skippedNoChangingFile = true
+  /// The first error about a cluster that could not be reached. Stays set in later rounds.
+  private var unreachableError: FilesystemError?
+
+  init(keys: KeyRotation, progress: TaskProgress) {
+    self.keys = keys
+    self.progress = progress
+  }
+
+  /// The deepest possible directory, because paths have a maximum length.
+  private static let depthMax = TreePath.byteCountMax / 2
+  /// Maximum number of entries that get new keys in one commit.
+  private static let keysPerCommitMax = 64
+  /// Number of bytes to seal again in one commit.
+  private static let pieceByteCount = 1 << 20
+
+  var problem: String {
+    switch self.problemCount {
+    case 0: ""
+    case 1: self.firstProblem
+    default: "\(self.firstProblem); and \(self.problemCount - 1) more"
+    }
+  }
+
+  /// Begins another round, and forgets the problems of the last one.
+  mutating func beginRound() {
+    self.progress.resetCounts()
+    self.skippedNoChangingFile = true
+    self.problemCount = 0
+  }
+
+  /// Throws if a cluster could not be reached.
+  func throwIfUnreachable() throws(FilesystemError) { if let unreachableError { throw unreachableError } }
+
+  private mutating func note(_ error: FilesystemError, of file: FileID) throws(FilesystemError) {
+    switch error {
+    // The task was stopped. End this run.
+    case .taskStopped: throw error
+    // Skip unreachable files now, so that they do not delay the others.
+    case .parentUnreachable, .sector(.unreachable), .sector(.frozen), .sector(.busy), .sector(.notServing):
+      self.unreachableError = self.unreachableError ?? error
+      return
+    case .sector(.dataLoss): break
+    case .sector: throw error
+    default: break
+    }
+    if self.problemCount == 0 { self.firstProblem = "\(file) keeps its old key: \(error.status.message)" }
+    self.problemCount += 1
+  }
+
+  /// Whether the error came from a concurrent change, so that a retry can succeed.
+  private static func isCausedByConcurrentChange(_ error: FilesystemError) -> Bool {
+    if case .keyOutdated = error { return true }
+    return error.isConflict
+  }
+
+  // MARK: Visiting
+
+  /// Calls `visit` for an inode and everything below it, directories before their contents. Visits an inode once for
+  /// each of its names.
+  private mutating func visitTree(
+    from file: FileID, _ visit: (inout RekeyRun, InodeState) async throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) {
+    guard let start = try await self.locate(file) else { return }
+    try await self.visitTree(file, start, depth: 0, visit)
+  }
+
+  /// An inode with its newest key; nil when it was removed.
+  private func locate(_ file: FileID) async throws(FilesystemError) -> InodeState? {
+    try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
+      guard let state = try await self.filesystem.locateInode(file)?.state else { return nil }
+      _ = try await self.filesystem.newestVersion(state)
+      return state
+    }
+  }
+
+  private mutating func visitTree(
+    _ file: FileID, _ state: InodeState, depth: Int,
+    _ visit: (inout RekeyRun, InodeState) async throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) {
+    try await self.progress.throttle(bytes: 0)
+    do throws(FilesystemError) {
+      try await self.keys.rememberServingCluster(of: state)
+      try await visit(&self, state)
+    } catch {
+      // The file got another key or was removed. The next round visits it again.
+      if Self.isCausedByConcurrentChange(error) {
+        self.skippedNoChangingFile = false
+      } else {
+        try self.note(error, of: file)
+      }
+    }
+    guard state.type == .directory, depth < Self.depthMax else { return }
+    // `visit` may have replaced the key.
+    let present: InodeState
+    do throws(FilesystemError) {
+      let epoch = try await self.filesystem.newestRecord(file)?.content.part.keyEpoch
+      guard let found = depth == 0 || epoch != state.key?.epoch ? try await self.locate(file) : state else { return }
+      present = found
+    } catch {
+      if Self.isCausedByConcurrentChange(error) {
+        self.skippedNoChangingFile = false
+      } else {
+        try self.note(error, of: file)
+      }
+      return
+    }
+    var scan = DirectoryScan(present)
+    while let entries = try await self.nextEntries(of: &scan) {
+      for entry in entries where entry.type != .credential {
+        let child: InodeState
+        do throws(FilesystemError) { child = try await self.filesystem.state(of: entry) } catch {
+          if Self.isCausedByConcurrentChange(error) {
+            self.skippedNoChangingFile = false
+          } else {
+            try self.note(error, of: entry.fileID)
+          }
+          continue
+        }
+        // Skip a cut-off directory that this process cannot open. The keys above do not open it either, so its keys
+        // stay safe.
+        if child.key == nil { continue }
+        try await self.visitTree(entry.fileID, child, depth: depth + 1, visit)
+      }
+    }
+  }
+
+  /// The next entries of a directory; nil at the end, when it was removed, and after an error, which is recorded.
+  private mutating func nextEntries(of scan: inout DirectoryScan) async throws(FilesystemError) -> [DirectoryEntry]? {
+    do throws(FilesystemError) { return try await self.filesystem.nextPage(of: &scan)?.entries } catch {
+      if Self.isCausedByConcurrentChange(error) {
+        self.skippedNoChangingFile = false
+      } else {
+        try self.note(error, of: scan.directory.fileID)
+      }
+      return nil
+    }
+  }
+
+  // MARK: Keys
+
+  /// Replaces the compromised keys of an inode and of everything below it.
+  mutating func rotateCompromisedKeys(at file: FileID) async throws(FilesystemError) {
+    let located = try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
+      try await self.filesystem.locateInode(file)
+    }
+    if let start = located, let directory = start.directory, let entry = start.entry {
+      try await self.keys.rememberServingCluster(of: directory)
+      try await self.keys.rotateKey(CompromisedEntry(directory: directory, name: entry.name))
+    }
+    try await self.visitTree(from: file) { run, state throws(FilesystemError) in
+      guard let record = try await run.filesystem.newestRecord(state.fileID) else { return }
+      run.progress.addTotal(inodes: 1, bytes: record.content.part.sectorCount * UInt64(record.content.part.sectorSize))
+      if state.type == .directory { try await run.rotateCompromisedKeys(in: state) }
+    }
+  }
+
+  private mutating func rotateCompromisedKeys(in directory: InodeState) async throws(FilesystemError) {
+    var scan = DirectoryScan(directory)
+    while let page = try await self.filesystem.nextPage(of: &scan) {
+      try await self.rotateCompromisedKeys(of: page.entries, in: directory, page.known)
+    }
+  }
+
+  private mutating func rotateCompromisedKeys(
+    of entries: [DirectoryEntry], in directory: InodeState, _ known: InodeState.VerifiedVersion
+  ) async throws(FilesystemError) {
+    let epoch = known.record.content.part.keyEpoch
+    let compromised = entries.filter { $0.isCompromised(in: epoch) }
+    let own = compromised.filter { $0.fileID.generation == directory.fileID.generation }
+    var start = 0
+    while start < own.count {
+      let batchCount = max(1, min(Self.keysPerCommitMax, Self.pieceByteCount / known.record.content.part.sectorSize))
+      let batch = own[start..<min(start + batchCount, own.count)]
+      try await self.progress.throttle(bytes: batch.count * 4_096)
+      var replacedCount = 0
+      do throws(FilesystemError) {
+        replacedCount = try await self.keys.rotateCompromisedKeys(batch.map(\.name), in: directory)
+      } catch {
+        // With names in many directories, the files may need more sectors than one commit can have.
+        guard case .sector(.tooLarge) = error else { throw error }
+      }
+      if replacedCount < batch.count {
+        for entry in batch { try await self.rotateKeyRecordingErrors(of: entry, in: directory) }
+      }
+      start += batch.count
+    }
+    for entry in compromised where entry.fileID.generation != directory.fileID.generation {
+      try await self.progress.throttle(bytes: 4_096)
+      try await self.rotateKeyRecordingErrors(of: entry, in: directory)
+    }
+  }
+
+  /// Replaces one key. Throws errors that end the run, such as a full disk. Records other errors, so that the run
+  /// continues with the next key.
+  private mutating func rotateKeyRecordingErrors(
+    of entry: DirectoryEntry, in directory: InodeState
+  ) async throws(FilesystemError) {
+    do throws(FilesystemError) {
+      try await self.keys.rotateKey(CompromisedEntry(directory: directory, name: entry.name))
+    } catch {
+      if Self.isCausedByConcurrentChange(error) {
+        self.skippedNoChangingFile = false
+      } else {
+        try self.note(error, of: entry.fileID)
+      }
+    }
+  }
+
+  // MARK: Readcaps
+
+  /// Removes a principal's readcaps from everything below an inode.
+  mutating func revokeReadcaps(_ holder: TaskRecord.RevokedPrincipal, from file: FileID) async throws(FilesystemError) {
+    try await self.visitTree(from: file) { run, state throws(FilesystemError) in
+      guard let record = try await run.filesystem.newestRecord(state.fileID),
+        record.attributes.part.readcaps.contains(where: holder.has)
+      else { return }
+      try await run.keys.revokeReadcaps(holder, from: state.fileID)
+    }
+  }
+
+  // MARK: Sectors
+
+  /// Seals all sectors below an inode with the newest keys, unless they use these already.
+  mutating func resealTree(at file: FileID) async throws(FilesystemError) {
+    try await self.visitTree(from: file) { run, state throws(FilesystemError) in try await run.reseal(state) }
+  }
+
+  private mutating func reseal(_ state: InodeState) async throws(FilesystemError) {
+    guard let record = try await self.filesystem.newestRecord(state.fileID) else { return }
+    let content = record.content.part
+    let byteCount = content.sectorCount * UInt64(content.sectorSize)
+    if !content.earlierKeys.isEmpty { try await self.resealSectors(of: state) }
+    self.progress.addCompleted(inodes: 1, bytes: byteCount)
+  }
+
+  private func resealSectors(of state: InodeState) async throws(FilesystemError) {
+    var index: UInt64 = 0
+    while true {
+      switch try await self.keys.resealPiece(of: state, from: index, byteCountMax: Self.pieceByteCount) {
+      case .nothing(let next): index = next
+      case .piece(let next, let byteCount):
+        index = next
+        try await self.progress.throttle(bytes: byteCount)
+      case .end: return
+      }
+      try await self.progress.throttle(bytes: 0)
+    }
+  }
+}
+
+extension KeyRotation {
+  enum ResealResult: Sendable {
+    /// No sector before `next` uses a former key.
+    case nothing(next: UInt64)
+    /// This many bytes were sealed again.
+    case piece(next: UInt64, byteCount: Int)
+    /// No sector uses a former key any more.
+    case end
+  }
+
+  /// Number of sectors to check for former keys in one step.
+  private static let sectorsPerResealScan: UInt64 = 4_096
+
+  /// Seals the next sectors that use a former key with the newest one, in one commit. Changes nothing else.
+  func resealPiece(
+    of state: InodeState, from index: UInt64, byteCountMax: Int
+  ) async throws(FilesystemError) -> ResealResult {
+    try await state.changes.runExclusively { () async throws(FilesystemError) in
+      try await Retry.onConflict { () throws(FilesystemError) -> ResealResult? in
+        try await self.attemptReseal(of: state, from: index, byteCountMax: byteCountMax)
+      }
+    }
+  }
+
+  /// Nil after a conflict.
+  private func attemptReseal(
+    of state: InodeState, from index: UInt64, byteCountMax: Int
+  ) async throws(FilesystemError) -> ResealResult? {
+    guard let known = try await self.core.newestVersion(state), let key = state.key else { return .end }
+    let content = known.record.content.part
+    guard key.epoch == content.keyEpoch else { throw .keyOutdated(state.fileID) }
+    if content.earlierKeys.isEmpty { return .end }
+    let version = known.record.version
+    var change = FileContentIO.ChangedContent(content: content, tree: known.tree)
+    // The file may have been truncated.
+    let indexes = index..<max(index, min(index + Self.sectorsPerResealScan, content.sectorCount))
+    var done: ResealResult
+    if indexes.isEmpty {
+      // All sectors were examined, and newer ones use the newest key. Drop the former keys.
+      change.content.earlierKeys = []
+      done = .end
+    } else {
+      try await self.core.content.loadTreeNodes(&change.tree, for: indexes, of: state.fileID, version: version)
+      guard let run = try Self.firstRangeWithFormerKey(in: indexes, of: change, byteCountMax: byteCountMax) else {
+        // Skip a large hole at once: a sparse file can have billions of sectors.
+        let end = try await self.core.content.endOfHole(
+          at: indexes.upperBound - 1, of: content, tree: &change.tree, version: version)
+        return .nothing(next: end ?? indexes.upperBound)
+      }
+      let size = UInt64(content.sectorSize)
+      let bytes = run.lowerBound * size..<min(run.upperBound * size, content.size)
+      let plain = try await self.core.content.read(
+        bytes, of: change.content, tree: &change.tree, key: key, version: version)
+      try await self.core.content.write(plain[...], at: bytes.lowerBound, to: &change, key: key, version: version)
+      change.finishTree()
+      done = .piece(next: run.upperBound, byteCount: plain.count)
+    }
+    var edit = Edit(self.core, caller: .principal(self.core.identity.path))
+    var draft = Edit.RecordDraft(known.record)
+    var new = change.content
+    new.version = draft.version
+    new.plainVersion = content.plainVersion
+    new.modified = FileInfo(known.record).modified
+    new.actingFor = nil
+    draft.content = new
+    draft.blocks = change.blocks
+    edit.put(draft)
+    guard let record = try await self.core.commit(&edit)?[state.fileID] else { return nil }
+    if change.tree.loadedNodeCount > 64 { change.tree.forgetUnchangedNodes() }
+    self.core.inodes.remember(
+      InodeState.VerifiedVersion(record: record, tree: change.tree, directory: known.directory), of: state)
+    return done
+  }
+
+  /// The first run of adjacent sectors that use a former key.
+  private static func firstRangeWithFormerKey(
+    in indexes: Range<UInt64>, of change: FileContentIO.ChangedContent, byteCountMax: Int
+  ) throws(FilesystemError) -> Range<UInt64>? {
+    var start: UInt64?
+    do {
+      for index in indexes {
+        let leaf = try change.tree.leaf(at: index)
+        let isFormer = !leaf.isHole && leaf.epoch != change.content.keyEpoch
+        if let first = start {
+          if !isFormer || Int(index - first) * change.content.sectorSize >= byteCountMax { return first..<index }
+        } else if isFormer {
+          start = index
+        }
+      }
+    } catch {
+      throw FilesystemError(error, file: change.content.fileID, sectorSize: change.content.sectorSize)
+    }
+    return start.map { $0..<indexes.upperBound }
+  }
+
+  /// Remembers which cluster serves a directory, so that this process can reach the files in it. Does nothing if the
+  /// directory has no cluster of its own.
+  func rememberServingCluster(of state: InodeState) async throws(FilesystemError) {
+    guard state.type == .directory,
+      let generation = try await self.core.newestRecord(state.fileID)?.attributes.part.servedByGeneration,
+      generation != self.core.sectors.generation, state.fileID != self.core.home.fileID,
+      let path = try await self.absolutePath(of: state.fileID)
+    else { return }
+    self.core.volumes.note(generation, serving: path, state.fileID)
+  }
+
+  /// The path of a file or directory; nil when it was removed, or is not at or below this process's home.
+  func absolutePath(of directory: FileID) async throws(FilesystemError) -> TreePath? {
+    var names: [PathComponent] = []
+    var next = directory
+    while next != self.core.home.fileID {
+      guard names.count <= TreePath.byteCountMax / 2, let located = try await self.core.locateInode(next),
+        let entry = located.entry, let parent = located.directory
+      else { return nil }
+      names.append(entry.name)
+      next = parent.fileID
+    }
+    do { return try TreePath(self.core.home.path.components + names.reversed()) } catch { throw .invalidPath(error) }
+  }
+}

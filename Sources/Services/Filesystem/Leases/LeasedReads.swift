@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// Asks for a lease for the result of a read that has not begun yet.
+package struct LeaseRequest: Sendable {
+  let holder: LeaseHolderID
+  let ticket: LeaseTicket
+  /// Whether to wait until the cluster has stored the lease.
+  let waits: Bool
+}
+
+/// Grants leases with the answers to reads.
+///
+/// The sector service keeps the leases, because it orders all changes. This service decides who may have one, and tells
+/// the sector service on which inodes an answer depends.
+struct LeasedReads: Sendable {
+  let core: Filesystem
+
+  /// Describes a file without following a symbolic link, and leases the directory that contains it.
+  ///
+  /// - Parameter leasesFileItself: whether to lease the file, which must be a directory.
+  /// - Returns: no description if the directory has no such name. There is always a grant then.
+  func stat(
+    _ file: FileReference, lease: LeaseRequest, leasesFileItself: Bool, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> (info: FileInfo?, grant: LeaseGrant?) {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> (FileInfo?, LeaseGrant?)? in
+      let place = try await self.core.resolvedPath(of: file, for: caller, follow: false)
+      var record: InodeRecord?
+      if let found = place.found, found.state.fileID.generation == self.core.sectors.generation {
+        record = try await self.core.newestVersion(found.state)?.record
+      }
+      // Leave the unusual cases to the ordinary operation.
+      guard record != nil || place.found == nil, place.nameWithinHome?.isInTrash != true else {
+        return (try await self.core.stat(file, follow: false, for: caller), nil)
+      }
+      if let record { try self.core.requirePermission([], of: record, at: place, for: caller) }
+      var directory = record
+      if !leasesFileItself {
+        directory = nil
+        if let parent = place.parentWithinHome, parent.fileID.generation == self.core.sectors.generation {
+          directory = try await self.core.newestVersion(parent)?.record
+        }
+      }
+      var grant: LeaseGrant?
+      if let directory {
+        grant = await self.grant(
+          lease, of: directory, at: place, named: file, files: record.map { [$0.fileID] } ?? [], for: caller)
+      }
+      guard record != nil || grant != nil else { throw .notFound }
+      return (record.map { self.core.info(of: $0, key: place.found?.state.key) }, grant)
+    }
+  }
+
+  /// Leases a directory for the result of a read; nil if the caller cannot have a lease.
+  ///
+  /// - Parameters:
+  ///   - place: the directory, or a name in it.
+  ///   - reference: how the request has named that place.
+  ///   - files: the files in the result.
+  func grant(
+    _ lease: LeaseRequest, of directory: InodeRecord, at place: ResolvedPath, named reference: FileReference,
+    files: [FileID], for caller: CallerIdentity
+  ) async -> LeaseGrant? {
+    // Recalls reveal when files in the directory change, as a watch does.
+    guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
+      place.access == .open, self.core.permits([.read, .execute], directory, caller)
+    else { return nil }
+    // No recall would report the change of a symbolic link on the way, or of a directory in another cluster. For the
+    // home and the directories above it, see `rulesAboveLeases(for:)`.
+    guard reference.fileByID != nil || place.path == reference.path,
+      place.way.dropFirst().allSatisfy({ $0.fileID.generation == member.generation })
+    else { return nil }
+    let credential = member.credentials.entry(principal).map { [$0.fileID] } ?? []
+    let read = LeasedRead(
+      of: directory.fileID, dependingOn: credential + place.directories, files: files, ticket: lease.ticket,
+      for: lease.holder)
+    return await member.leases.grant(read, waits: lease.waits)
+  }
+
+  /// The versions of the permissions and names of the home and the directories above it, which other clusters store.
+  /// Leases must end when this value changes.
+  func rulesAboveLeases(for caller: CallerIdentity) async throws(FilesystemError) -> [Version] {
+    // This refreshes the copies of their records.
+    _ = try await self.core.ancestorsPermit(.execute, for: caller)
+    return self.core.ancestors.records.flatMap { [$0.attributes.part.version, $0.links.part.version] }
+  }
+}

@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import Sectors
+package import Trust
+
+/// Creates directories and links.
+package struct Creations: Sendable {
+  let core: Filesystem
+
+  /// Creates a directory.
+  ///
+  /// - Parameter parents: whether to create missing parent directories, and to accept an existing directory.
+  package func makeDirectory(
+    _ name: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, parents: Bool,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    let writer = try request.writingPrincipal()
+    if parents {
+      guard name.fileReference.fileByID == nil else { throw .invalid(field: "known") }
+      let path = name.fileReference.path
+      // Create only directories below the home: the home exists, and other processes serve the directories above it.
+      for ancestor in path.ancestors.sorted(by: { $0.depth < $1.depth })
+      where !ancestor.isSameOrAncestor(of: self.core.home.path) {
+        if try await self.isMissing(ancestor, for: request.caller) {
+          do throws(FilesystemError) {
+            _ = try await self.makeDirectory(
+              ancestor, mode: mode, unix: unix, parents: false, OperationContext(caller: request.caller))
+          } catch {
+            // Another caller may have created it meanwhile.
+            guard case .alreadyExists = error else { throw error }
+          }
+        }
+      }
+      if let info = try await self.existingDirectoryInfo(path, for: request.caller) { return info }
+    }
+    let key = FileKey.random()
+    let contentID = Filesystem.randomContentID()
+    do throws(FilesystemError) {
+      return try await self.makeInode(name, key, request) {
+        edit, fileID, sectorSize, parent, name throws(FilesystemError) in
+        var content = ContentPart(
+          fileID: fileID, version: 1, sectorSize: sectorSize, contentID: contentID, modified: edit.time)
+        (content.directoryFormat, content.directoryCount) = (DirectoryList.format, 0)
+        try await edit.createInode(
+          DirectoryEntry(name: name, fileID: fileID, type: .directory, key: key), in: parent, content: content,
+          mode: mode, owner: writer, unix: unix)
+      }
+    } catch {
+      // Another caller may have created it meanwhile.
+      guard parents, case .alreadyExists = error else {
+        throw error
+      }
+      if let info = try await self.existingDirectoryInfo(name.fileReference.path, for: request.caller) { return info }
+      // Another caller has removed it since. This error makes the client retry.
+      throw .contended
+    }
+  }
+
+  /// Describes the directory at a path; nil when nothing exists there.
+  ///
+  /// - Throws: `alreadyExists` when the path leads to another type of file.
+  private func existingDirectoryInfo(
+    _ path: TreePath, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> FileInfo? {
+    guard let found = try await self.core.resolvedPath(of: path, for: caller, follow: true).found else { return nil }
+    guard found.state.type == .directory else { throw .alreadyExists }
+    do throws(FilesystemError) { return try await self.core.stat(path, follow: true, for: caller) } catch {
+      // Another caller has removed it meanwhile.
+      if case .notFound = error { return nil }
+      throw error
+    }
+  }
+
+  /// Creates an inode and its name, in the generation that stores new files of the directory.
+  ///
+  /// - Parameters:
+  ///   - key: the key of the new inode.
+  ///   - make: adds the inode and the entry to the edit. Called with the file id and sector size, after permissions
+  ///     were checked.
+  private func makeInode(
+    _ path: some FileReferenceConvertible, _ key: FileKey, _ request: OperationContext,
+    _ make:
+      @escaping @Sendable (inout Edit, FileID, Int, InodeState, PathComponent) async throws(FilesystemError) ->
+      Void
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      let (parent, name, place) = try await self.core.resolveParentAndName(path, for: request.caller, follow: false)
+      guard let volume = try await self.core.volumeForChildrenIfPresent(of: parent) else { return nil }
+      return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
+        let fileID = try await self.core.numbers.next(in: volume)
+        let sectorSize = volume.sectorSize
+        let change = DirectoryChangeRequest(
+          operation: request.identifiedOperation, estimatedByteCount: sectorSize, leaseHolder: request.leaseHolder,
+          onlyCreates: true
+        ) {
+          edit throws(FilesystemError) in
+          edit.caller = request.caller
+          try await edit.requireSameName(parent, place.parentName)
+          try edit.requirePermission([.write, .execute], in: parent, place.access)
+          guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
+          try await make(&edit, fileID, sectorSize, parent, name)
+          return fileID
+        }
+        do throws(FilesystemError) {
+          guard let record = try await self.core.commitDirectoryChange(parent, change) else { throw .notFound }
+          return self.core.info(of: record, key: key)
+        } catch {
+          await self.core.cleanUpAfterFailedNaming(fileID, in: parent)
+          throw error
+        }
+      }
+    }
+  }
+
+  /// Commits another name for an existing file, and describes the file.
+  ///
+  /// - Parameter make: adds the name to the edit, and returns the file's id. Called after permissions were checked.
+  private func commitHardLink(
+    _ path: some FileReferenceConvertible, _ request: OperationContext, byteCount: Int,
+    _ make:
+      @escaping @Sendable (inout Edit, InodeState, PathComponent, ResolvedPath) async throws(FilesystemError) -> FileID
+  ) async throws(FilesystemError) -> FileInfo {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+      let (parent, name, place) = try await self.core.resolveParentAndName(path, for: request.caller, follow: false)
+      let change = DirectoryChangeRequest(
+        operation: request.identifiedOperation, estimatedByteCount: byteCount, leaseHolder: request.leaseHolder
+      ) {
+        edit throws(FilesystemError) in
+        edit.caller = request.caller
+        try await edit.requireSameName(parent, place.parentName)
+        try edit.requirePermission([.write, .execute], in: parent, place.access)
+        guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
+        return try await make(&edit, parent, name, place)
+      }
+      return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
+        guard let record = try await self.core.commitDirectoryChange(parent, change) else { throw .notFound }
+        return self.core.info(of: record)
+      }
+    }
+  }
+
+  private func isMissing(_ path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> Bool {
+    try await self.core.resolvedPath(of: path, for: caller, follow: true).found == nil
+  }
+
+  package func makeSymbolicLink(
+    _ path: some FileReferenceConvertible, target: [UInt8], unix: UnixAttributes? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    let writer = try request.writingPrincipal()
+    guard !target.isEmpty, target.count < TreePath.byteCountMax, !target.contains(0) else {
+      throw .invalid(field: "target")
+    }
+    guard String(validating: target, as: UTF8.self) != nil else { throw .invalid(field: "target") }
+    let key = FileKey.random()
+    let contentID = Filesystem.randomContentID()
+    let sealed: [UInt8]
+    do { sealed = try SectorCipher(key: key, contentID: contentID).seal(target, as: .inlineContent) } catch {
+      throw .sector(.internalFault("seal"))
+    }
+    return try await self.makeInode(path, key, request) {
+      edit, fileID, sectorSize, parent, name throws(FilesystemError) in
+      var content = ContentPart(
+        fileID: fileID, version: 1, size: UInt64(target.count), sectorSize: sectorSize, contentID: contentID,
+        modified: edit.time)
+      content.inlineContent = sealed
+      try await edit.createInode(
+        DirectoryEntry(name: name, fileID: fileID, type: .symbolicLink, key: key), in: parent, content: content,
+        mode: Mode(truncating: 0o777), owner: writer, unix: unix)
+    }
+  }
+
+  /// Creates another name for a file (a hard link).
+  ///
+  /// - Parameter acceptsReaders: whether to allow a directory whose key gives more principals access to the file.
+  /// - Throws: `moreReaders`.
+  package func makeLink(
+    _ existing: some FileReferenceConvertible, as path: some FileReferenceConvertible, acceptsReaders: Bool = false,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    _ = try request.writingPrincipal()
+    // Replace compromised keys now. Later, this task blocks the directory's queue, and replacing them could deadlock.
+    _ = try await self.core.resolvedPath(of: existing, for: request.caller, follow: false, rotating: .ofDirectories)
+    return try await self.commitHardLink(path, request, byteCount: self.core.sectors.sectorSize) {
+      edit, parent, name, newPlace throws(FilesystemError) in
+      // Resolve the path here, in the directory's queue, so that no other change to the directory comes between.
+      let (place, state, _, _) = try await self.core.resolveExistingFile(existing, for: request.caller, follow: false)
+      guard place.firstCompromisedEntry == nil else { throw .keyOutdated(state.fileID) }
+      guard state.type != .directory else { throw .isDirectory }
+      guard state.type != .credential, var entry = place.found?.entry else { throw .wrongType }
+      guard parent.fileID.generation == state.fileID.generation else { throw .crossGeneration }
+      guard let record = try await edit.originalRecord(state.fileID) else { throw .contended }
+      guard record.content.part.keyEpoch == state.key?.epoch else { throw .contended }
+      // Under another name, a version would not be closed with its file, and could be changed.
+      if state.type == .file, let item = TrashName(entry.name), item.kind != .removed { throw .permissionDenied }
+      // A link prevents a file's deletion, so adding one needs write permission, except for the owner.
+      let isOwn = record.attributes.part.rules.owner == request.caller.path
+      try self.core.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)
+      try await edit.requireNoMoreReaders(
+        of: state.fileID, from: place.directories, to: newPlace.directories, isAccepted: acceptsReaders)
+      try await edit.addInodeLink(state.fileID, in: parent.fileID)
+      edit.updateChangeTime(of: state.fileID, in: parent.fileID)
+      entry.name = name
+      entry.key = state.key
+      entry.nextKey = nil
+      entry.safeInDirectoryEpoch = try edit.originalRecord(of: parent).content.part.keyEpoch
+      // Principals with a readcap for a directory above the existing name may also have the file's key.
+      let isShared = try await edit.anyHasReadcaps(
+        Filesystem.unsharedAncestors(place.directories, for: newPlace.directories))
+      entry.isMarkedCompromised = isShared || place.isFoundKeyCompromised
+      try await edit.insertUnchecked(entry, in: parent)
+      try await FileHistory(in: parent).store(in: entry, &edit)
+      return state.fileID
+    }
+  }
+}
+
+extension Edit {
+  /// Updates the file's status change time (ctime) after a name was added or removed, as POSIX requires for link() and
+  /// unlink().
+  mutating func updateChangeTime(of file: FileID, in directory: FileID) {
+    // If another cluster stores the file, separate commits change its links, and nothing else.
+    guard file.generation == directory.generation, var draft = self.drafts[file], !draft.isRemoved,
+      draft.currentLinks?.count ?? 0 > 0, let attributes = draft.currentAttributes
+    else { return }
+    draft.change(attributes, at: self.time, actingFor: self.actingFor)
+    self.put(draft)
+  }
+
+  /// Creates an inode with a name in a directory that is open in the edit.
+  mutating func createInode(
+    _ entry: DirectoryEntry, in parent: InodeState, content: ContentPart, mode: Mode, owner: TreePath,
+    unix: UnixAttributes? = nil, blocks: Commit.Blocks? = nil, credential: [UInt8]? = nil
+  ) async throws(FilesystemError) {
+    // The group is the parent's, as in a set-group-ID directory, so that all files of a directory share a group.
+    let group = try self.originalRecord(of: parent).attributes.part.rules.group
+    let acting = self.actingFor
+    var entry = entry
+    entry.safeInDirectoryEpoch = try self.originalRecord(of: parent).content.part.keyEpoch
+    var content = content
+    content.actingFor = acting
+    var attributes = AttributesPart(
+      fileID: entry.fileID, version: 1, type: entry.type,
+      rules: AccessRules(owner: owner, group: group, mode: mode), changed: self.time, created: self.time)
+    attributes.actingFor = acting
+    if let key = entry.key, let unix = try self.newFileUnixAttributes(unix, entry.type, in: parent) {
+      attributes.extendedAttributes = try unix.sealedForNewFile(with: key, of: content)
+    }
+    var links = LinksPart(fileID: entry.fileID, version: 1, count: 1, parents: [parent.fileID])
+    links.actingFor = acting
+    var draft = RecordDraft(new: entry.fileID, content: content, attributes: attributes, links: links)
+    draft.blocks = blocks
+    draft.credential = credential
+    self.put(draft)
+    try await self.insertUnchecked(entry, in: parent)
+  }
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+package import Sectors
+package import Trust
+
+/// Reads directories and symbolic links.
+package struct Listings: Sendable {
+  let core: Filesystem
+  let trash: Trash
+  let leases: LeasedReads
+
+  /// Returns one page of a directory's entries.
+  ///
+  /// - Parameters:
+  ///   - count: the most entries to return. A page has fewer when it would exceed `listingPageByteCountMax`, or when it
+  ///     leaves out entries that were removed meanwhile or that the caller may not see. It can even be empty.
+  ///   - inTrash: whether to list only removed entries that are still in the trash. The caller needs permission to
+  ///     remove them.
+  ///   - lease: asks for a lease of the directory.
+  /// - Returns: the entries, and the cursor of the next page. Only an empty cursor means that the list has ended.
+  package func list(
+    _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
+    lease: LeaseRequest? = nil, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
+    var start: DirectoryCursor?
+    if !cursor.isEmpty {
+      start = DirectoryCursor(bytes: cursor)
+      if start == nil { throw .invalid(field: "cursor") }
+    }
+    let (place, state, known, isStale, page) = try await self.core.retryingPathLookup {
+      () throws(FilesystemError) -> (
+        ResolvedPath, InodeState, InodeState.VerifiedVersion, Bool, (entries: [DirectoryEntry], next: DirectoryCursor?)
+      )? in
+      guard let (place, state, known, _) = try await self.core.attemptFileLookup(path, for: caller, follow: true) else {
+        return nil
+      }
+      // Check permission before revealing whether this is a directory.
+      try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+      guard let found = try await self.core.newestDirectoryOrStaleHome(state) else { return nil }
+      do throws(FilesystemError) {
+        let page = try await self.core.page(of: state, found.known, from: start, count: count) {
+          $0.isInTrash == inTrash
+        }
+        return (place, state, found.known, found.isStale, page)
+      } catch {
+        // The directory has changed since its record was read. Retry.
+        guard error.isConflict else { throw error }
+        return nil
+      }
+    }
+    try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+    // Redirect if other processes serve this directory: they also describe its files.
+    try await self.core.redirectIfServedElsewhere(
+      known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
+    var items: [PathComponent: TrashItem] = [:]
+    if inTrash {
+      items = try await self.trash.items(
+        page.entries, in: state, known.record, at: place, withChanges: withInfo, for: caller)
+    }
+    let isOpen = place.access == .open && self.core.permits(.execute, known.record, caller)
+    let isReadable = place.callerHoldsKey || self.core.holdsReadcap(caller, known.record)
+    var entries: [ListedEntry] = []
+    entries.reserveCapacity(page.entries.count)
+    var byteCount = 0
+    var next = page.next
+    for entry in page.entries {
+      var listed = ListedEntry(name: entry.name, fileID: entry.fileID, type: entry.type, info: nil)
+      if inTrash {
+        guard let item = items[entry.name] else { continue }
+        listed.trash = item
+      }
+      if withInfo {
+        // Skip entries that were removed meanwhile.
+        guard let description = try await self.describeEntry(entry, in: state) else { continue }
+        // Add a description only if the caller could get it with `stat`.
+        let isShown = isOpen || isReadable && entry.key != nil
+        switch description {
+        case .info(let info):
+          let isOwn =
+            info.rules.isVisibleBelowClosedDirectory(to: caller)
+            || caller.path.map { info.readcapHolders.contains($0) } ?? false
+          if isShown || isOwn { listed.info = info }
+        case .damaged: listed.isDamaged = isShown
+        case .unreachable: break
+        }
+      }
+      byteCount += listed.byteCount
+      if byteCount > Self.listingPageByteCountMax, let last = entries.last {
+        next = known.directory?.cursor(after: last.name, before: entry.name)
+        break
+      }
+      entries.append(listed)
+    }
+    var grant: LeaseGrant?
+    if let lease {
+      grant = await self.leases.grant(
+        lease, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
+    }
+    return (entries, next?.bytes ?? [], isStale, grant)
+  }
+
+  /// Estimated size limit of a page, in bytes.
+  package static let listingPageByteCountMax = 1 << 20
+
+  private enum EntryDescription {
+    case info(FileInfo)
+    case damaged
+    /// Another cluster stores the file, and cannot be reached.
+    case unreachable
+  }
+
+  /// Describes the file of an entry; nil when both were removed. Errors of one file do not fail the whole listing.
+  private func describeEntry(
+    _ entry: DirectoryEntry, in directory: InodeState
+  ) async throws(FilesystemError) -> EntryDescription? {
+    do throws(FilesystemError) {
+      let state = try await self.core.state(of: entry)
+      if let known = try await self.core.newestVersion(state) {
+        return .info(self.core.info(of: known.record, key: state.key))
+      }
+      try await self.core.requireEntryRemoved(entry, from: directory)
+      return nil
+    } catch {
+      switch error {
+      case .dataLoss: return .damaged
+      case .sector(.unreachable): return .unreachable
+      // The key was replaced after the directory was read. Without the key, the description lacks only the encrypted
+      // attributes.
+      case .keyOutdated: return try await self.core.newestRecord(entry.fileID).map { .info(self.core.info(of: $0)) }
+      default: throw error
+      }
+    }
+  }
+
+  package func readSymbolicLink(
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> [UInt8] {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> [UInt8]? in
+      guard let (place, state, known, _) = try await self.core.attemptFileLookup(path, for: caller, follow: false)
+      else {
+        return nil
+      }
+      try self.core.requirePermission([], of: known.record, at: place, for: caller)
+      return try await self.core.symbolicLinkTargetIfPresent(of: state)
+    }
+  }
+}

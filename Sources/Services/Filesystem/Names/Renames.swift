@@ -1,0 +1,350 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import Sectors
+package import Trust
+
+/// Moves and exchanges names.
+package struct Renames: Sendable {
+  let core: Filesystem
+  let trash: Trash
+
+  /// Renames a file or directory atomically. Replaces an existing file or empty directory.
+  ///
+  /// - Parameters:
+  ///   - exchanges: whether to exchange the two files. Both names must exist. If `from` is a former version of the file
+  ///     at `to`, this restores the version, and the present file goes to the trash.
+  ///   - acceptsReaders: whether to allow a directory whose key gives more principals access to the file.
+  ///   - inheritance: the access rules that a file takes over from the file that it replaces; nil for none.
+  /// - Throws: `moreReaders`.
+  package func rename(
+    _ from: some FileReferenceConvertible, to: some FileReferenceConvertible, noReplace: Bool, exchanges: Bool = false,
+    acceptsReaders: Bool = false, inheriting inheritance: ReplacedFileInheritance? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
+    _ = try request.writingPrincipal()
+    // A retried rename no longer finds the old name. Look for its result before resolving the paths.
+    if let file = try await self.core.results.find(
+      request.identifiedOperation, at: from.fileReference, and: to.fileReference)
+    {
+      return self.core.info(of: try await self.recordAfterRename(of: file))
+    }
+    let record = try await self.core.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
+      let source = try await self.core.resolvedPath(
+        of: from, for: request.caller, follow: false, rotating: .ofDirectories)
+      guard let sourceParent = source.parentWithinHome, let sourceName = source.nameWithinHome else {
+        throw self.core.errorForRootOrHome(source)
+      }
+      guard let moved = source.found else {
+        // The first attempt may have completed just now, or its result may be stored by another cluster.
+        guard
+          let file = try await self.core.results.find(request.identifiedOperation, in: sourceParent.fileID.generation)
+        else { throw .notFound }
+        return try await self.recordAfterRename(of: file)
+      }
+      let target = try await self.core.resolvedPath(
+        of: to, for: request.caller, follow: false, rotating: .ofDirectories)
+      guard let targetParent = target.parentWithinHome, let targetName = target.nameWithinHome else {
+        guard self.core.home.path.isRoot || target.path != self.core.home.path else {
+          throw self.core.errorForRootOrHome(target)
+        }
+        throw .alreadyExists
+      }
+      // Having the key lets the caller see that the name is free, but not add an entry.
+      guard target.access == .open || target.found != nil else { throw .permissionDenied }
+      try Filesystem.requireOutsideTrash(target.path)
+      let version = exchanges && sourceParent.fileID == targetParent.fileID ? TrashName(sourceName) : nil
+      let restoresVersion = version?.original == targetName && moved.state.type == .file
+      if exchanges, !restoresVersion { try Filesystem.requireOutsideTrash(source.path) }
+      if restoresVersion, version?.isCondemned == true { throw .notFound }
+      guard sourceParent.fileID.generation == targetParent.fileID.generation else { throw .crossGeneration }
+      guard target.found != nil || !exchanges else { throw .notFound }
+      let rename = Rename(
+        from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
+        noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,
+        sourceAncestors: source.directories, targetAncestors: target.directories,
+        acceptsReaders: acceptsReaders, inheritance: sourceName.isInTrash ? nil : inheritance,
+        sourceAccess: source.access, targetAccess: target.access,
+        targetParentName: target.parentName, trashedDirectories: self.trash.directories(onWayTo: source),
+        expectsFreeName: target.found == nil && request.replacementTrashPolicy != .nothing,
+        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID)
+      var request = request
+      request.protectedFile = moved.state.fileID
+      let policy: TrashPolicy = noReplace || target.found == nil ? .nothing : request.replacementTrashPolicy
+      let displacement = await self.trash.displacement(
+        at: target, Retention(restoresVersion ? .restoration : .rename, policy, request),
+        restoring: restoresVersion ? version : nil, request)
+      if try displacement.keepsContents() {
+        try await RemovalRights(filesystem: self.core).requireContentsRemovable(at: target, for: request.caller)
+      }
+      return try await self.core.nilIfRemoved([sourceParent, targetParent]) { () throws(FilesystemError) in
+        let movesDirectory = moved.state.type == .directory || exchanges && target.found?.state.type == .directory
+        // Also block the queue of a directory that is replaced, so that no entry is added to it meanwhile.
+        let replaced = target.found.map { $0.state.type == .directory ? [$0.state] : [] } ?? []
+        guard movesDirectory else {
+          return try await self.performRename(rename, displacement, alone: replaced, request)
+        }
+        return try await self.core.directoryMoveQueue.runExclusively { () async throws(FilesystemError) in
+          try await self.performRename(rename, displacement, alone: replaced, request)
+        }
+      }
+    }
+    guard let record else { throw .notFound }
+    if from.fileReference.isInTrash { await self.trash.keeper.requestScan() }
+    return self.core.info(of: record)
+  }
+
+  /// The record of a file that an earlier attempt of the request renamed.
+  private func recordAfterRename(of file: FileID?) async throws(FilesystemError) -> InodeRecord {
+    guard let file, let record = try await self.core.newestRecord(file) else { throw .notFound }
+    return record
+  }
+
+  /// Performs a rename with the directories' present entries.
+  ///
+  /// - Parameter others: more directories whose queues to block, in addition to the two parents.
+  private func performRename(
+    _ rename: Rename, _ displacement: Displacement, alone others: [InodeState], _ request: OperationContext
+  ) async throws(FilesystemError) -> InodeRecord? {
+    let change = DirectoryChangeRequest(
+      operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize,
+      leaseHolder: request.leaseHolder
+    ) { edit throws(FilesystemError) in
+      edit.caller = request.caller
+      return try await self.performRename(rename, displacement, &edit)
+    }
+    return try await displacement.run { () throws(FilesystemError) in
+      try await self.core.commitExclusiveDirectoryChange(rename.from, together: [rename.to] + others, change)
+    }
+  }
+
+  func performRename(
+    _ rename: Rename, _ displacement: Displacement, _ edit: inout Edit
+  ) async throws(FilesystemError) -> FileID {
+    try await edit.openDirectory(rename.to)
+    try await edit.requireSameName(rename.to, rename.targetParentName)
+    for (parent, directory) in rename.trashedDirectories { try await edit.requireNotCondemned(directory, in: parent) }
+    try edit.requirePermission([.write, .execute], in: rename.from, rename.sourceAccess)
+    try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
+    guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
+    guard entry.type != .credential else { throw .wrongType }
+    try await edit.checkSticky(entry.fileID, in: rename.from)
+    // Read the record, which is the result if nothing needs to change.
+    _ = try await edit.draft(entry.fileID)
+    if rename.from.fileID == rename.to.fileID, rename.fromName == rename.toName { return entry.fileID }
+    let target = try await edit.entry(rename.toName, in: rename.to)
+    // Both names belong to the same file: POSIX requires that `rename` does nothing.
+    if target?.fileID == entry.fileID, rename.exchanges || !rename.noReplace { return entry.fileID }
+    var isVersion = false
+    if let place = rename.placeInTrash { isVersion = try await Restoration.prepare(&entry, at: place, rename, &edit) }
+    try await self.requireMovable(entry, rename, &edit)
+    if rename.exchanges {
+      guard let target else { throw .notFound }
+      try await self.exchange(entry, with: target, rename, displacement, &edit)
+      return entry.fileID
+    }
+    var history = isVersion ? FileHistory(in: rename.from) : try await FileHistory(of: entry, in: rename.from, &edit)
+    let before = try await edit.attributes(of: entry.fileID)
+    try await edit.removeEntry(rename.fromName, in: rename.from)
+    var inherited: [FileHistory.Item] = []
+    if let target, try await self.requireReplaceable(target, by: entry, rename, displacement, &edit) {
+      let former = try await edit.attributes(of: target.fileID)
+      try await edit.inheritAccess(from: former, for: entry, rename)
+      let successor = Displacement.Successor(
+        name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
+      // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
+      // owner, which would otherwise take that file and its history from their owner.
+      let isRelated = isVersion && successor.attributes.rules.owner == former.rules.owner || rename.placeInTrash == nil
+      inherited = try await displacement.displace(target, in: rename.to, by: isRelated ? successor : nil, &edit)
+      try await history.pass(from: before, to: successor.attributes, &edit)
+    }
+    try await displacement.move(&history, of: before, rename, &edit)
+    let moved = try await self.put(entry, rename, &edit)
+    if target == nil { inherited = try await displacement.versions(forNew: moved, in: rename.to, &edit) }
+    history.add(inherited)
+    try await history.store(in: moved, &edit)
+    return entry.fileID
+  }
+
+  /// Gives each of two entries the name of the other one.
+  private func exchange(
+    _ entry: DirectoryEntry, with other: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    guard other.type != .credential else { throw .wrongType }
+    try await edit.checkSticky(other.fileID, in: rename.to)
+    try await self.requireMovable(other, rename.reversed, &edit)
+    var sides: [(entry: DirectoryEntry, rename: Rename, attributes: AttributesPart, history: FileHistory)] = []
+    for (entry, rename) in [(entry, rename), (other, rename.reversed)] {
+      let history = try await FileHistory(of: entry, in: rename.from, &edit)
+      sides.append((entry, rename, try await edit.attributes(of: entry.fileID), history))
+      try await edit.removeEntry(entry.name, in: rename.from)
+    }
+    for (var side, opposite) in zip(sides, sides.reversed()) {
+      try await edit.inheritAccess(from: opposite.attributes, for: side.entry, side.rename)
+      let after = try await edit.attributes(of: side.entry.fileID)
+      try await side.history.pass(from: side.attributes, to: after, &edit)
+      try await displacement.move(&side.history, of: side.attributes, side.rename, &edit)
+      let moved = try await self.put(side.entry, side.rename, &edit)
+      try await side.history.store(in: moved, &edit)
+    }
+  }
+
+  /// Requires that an entry may take the name of another one.
+  ///
+  /// - Returns: false if the target had no inode, and was removed.
+  private func requireReplaceable(
+    _ target: DirectoryEntry, by entry: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) -> Bool {
+    if rename.noReplace { throw .alreadyExists }
+    // The file is new. Resolve the path again to find out whether it goes to the trash.
+    if rename.expectsFreeName {
+      throw .keyOutdated(target.fileID)
+    }
+    if try await edit.removeDanglingEntry(target, from: rename.to) { return false }
+    try await edit.checkSticky(target.fileID, in: rename.to)
+    if try displacement.keepsContents() {
+      guard target.fileID == rename.checkedTarget else { throw .keyOutdated(target.fileID) }
+    } else if (entry.type == .directory) != (target.type == .directory) {
+      throw entry.type == .directory ? .notDirectory : .isDirectory
+    }
+    guard target.type != .credential else { throw .wrongType }
+    // The renamed file is inside the directory that it would replace.
+    guard target.fileID != rename.from.fileID, !rename.sourceAncestors.contains(target.fileID) else { throw .notEmpty }
+    return true
+  }
+
+  /// Requires that a file or directory may be moved to the new parent. Does not check names.
+  private func requireMovable(
+    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    try await edit.requireNoMoreReaders(
+      of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, isAccepted: rename.acceptsReaders)
+    guard entry.type == .directory else { return }
+    if rename.from.fileID != rename.to.fileID { try await edit.require(rename.to.fileID, outside: entry.fileID) }
+    // Read the record first. If another request then adds a credential below, the directory gets a new version, and
+    // this commit fails.
+    _ = try await edit.draft(entry.fileID)
+    if try await self.core.containsCredential(entry) { throw .wrongType }
+  }
+
+  /// Adds and returns the new entry of a renamed inode.
+  private func put(
+    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    let moved = try await edit.insertMoved(entry, as: rename.toName, rename)
+    if rename.from.fileID == rename.to.fileID, entry.type == .file, rename.placeInTrash == nil {
+      self.trash.recentRenames.note(moved, formerName: entry.name, in: rename.to, edit)
+    }
+    return moved
+  }
+}
+
+extension Edit {
+  /// Adds and returns an entry in the new directory of a rename. The caller must remove the old entry.
+  mutating func insertMoved(
+    _ entry: DirectoryEntry, as name: PathComponent, _ rename: Rename
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    var entry = entry
+    entry.name = name
+    if rename.from.fileID != rename.to.fileID {
+      // Principals with a readcap for a former directory of the inode may also have the inode's key.
+      let wasExposed = entry.isCompromised(in: try self.originalRecord(of: rename.from).content.part.keyEpoch)
+      let left = Filesystem.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors)
+      entry.isMarkedCompromised = try await self.anyHasReadcaps(left) || wasExposed
+      entry.safeInDirectoryEpoch = try self.originalRecord(of: rename.to).content.part.keyEpoch
+    }
+    try await self.insertUnchecked(entry, in: rename.to)
+    try await self.changeParent(entry.fileID, from: rename.from.fileID, to: rename.to.fileID)
+    return entry
+  }
+
+  /// Makes a file take over access rules of the file that it replaces. A file with several names takes over no mode,
+  /// because the mode applies to all of its names: with `ReplacedFileInheritance.all`, this does nothing for it. It can
+  /// still take over the group and access list, because some programs save a new version through a hard link.
+  fileprivate mutating func inheritAccess(
+    from former: AttributesPart, for entry: DirectoryEntry, _ rename: Rename
+  ) async throws(FilesystemError) {
+    let draft = try await self.draft(entry.fileID)
+    guard let inheritance = rename.inheritance, former.type == .file, entry.type == .file,
+      inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, let own = draft.currentAttributes?.rules
+    else { return }
+    let group = try self.originalRecord(of: rename.from).attributes.part.rules.group
+    let rules = own.inheritingFromReplacedFile(
+      former.rules, inheriting: inheritance, directoryGroup: group, by: self.caller)
+    guard rules != own else { return }
+    try await self.changeAttributes(of: entry.fileID) { $0.rules = rules }
+    // Keys go with the access list.
+    try await self.shareKey(of: entry, withHoldersOf: former.readcaps)
+  }
+
+  /// Whether any of these directories has readcaps.
+  mutating func anyHasReadcaps(_ directories: [FileID]) async throws(FilesystemError) -> Bool {
+    for file in directories {
+      guard let record = try await self.originalRecord(file) else { throw .contended }
+      if !record.attributes.part.readcaps.isEmpty { return true }
+    }
+    return false
+  }
+
+  /// Replaces one parent directory in an inode's links part. Does not change directory entries.
+  mutating func changeParent(_ file: FileID, from: FileID, to: FileID) async throws(FilesystemError) {
+    let draft = try await self.draft(file)
+    guard var links = draft.currentLinks, let place = links.parents.firstIndex(of: from) else {
+      if let old = draft.old, try await !self.filesystem.wasUnmarkedBeforeCleanup(old) { throw .contended }
+      throw try await self.damageOrConflict(.dataLoss(file, .record))
+    }
+    links.parents[place] = to
+    // Within one directory the links stay the same, but signing them again gives the inode a new version.
+    self.put(draft.changing(links, actingFor: self.actingFor))
+  }
+}
+
+struct Rename: Sendable {
+  let from: InodeState
+  let fromName: PathComponent
+  let to: InodeState
+  let toName: PathComponent
+  let noReplace: Bool
+  var exchanges = false
+  /// The directories from the home to the old parent, and in `targetAncestors` to the new one.
+  let sourceAncestors: [FileID]
+  let targetAncestors: [FileID]
+  /// Whether to allow a directory whose key gives more principals access to the file.
+  var acceptsReaders = false
+  /// The access rules that a file takes over from the file that it replaces.
+  var inheritance: ReplacedFileInheritance?
+  /// Whether the caller may pass all directories on the way to the old parent, and in `targetAccess` to the new
+  /// one.
+  let sourceAccess: Access
+  let targetAccess: Access
+  /// The new parent's own name when the path was looked up.
+  var targetParentName: FoundDirectoryName?
+  /// The directories in the trash that contain the old name, each with its parent.
+  var trashedDirectories: [(parent: InodeState, directory: InodeState)] = []
+  /// Whether the lookup found no file with the new name. If a file has taken it since then, the path must be resolved
+  /// again, because that file may have to go to the trash.
+  var expectsFreeName = false
+  /// The old path, if it names an item in the trash.
+  var placeInTrash: ResolvedPath?
+  /// The file that the lookup found with the new name. Only its contents were checked for a move to the trash.
+  var checkedTarget: FileID?
+
+  /// For an exchange: the rename of the other file, in the opposite direction.
+  var reversed: Rename {
+    Rename(
+      from: self.to, fromName: self.toName, to: self.from, toName: self.fromName, noReplace: self.noReplace,
+      exchanges: self.exchanges, sourceAncestors: self.targetAncestors, targetAncestors: self.sourceAncestors,
+      acceptsReaders: self.acceptsReaders, inheritance: self.inheritance, sourceAccess: self.targetAccess,
+      targetAccess: self.sourceAccess)
+  }
+}
+
+extension Rename {
+  /// A rename within one directory, to a free name.
+  init(_ name: PathComponent, to newName: PathComponent, in directory: InodeState) {
+    self.init(
+      from: directory, fromName: name, to: directory, toName: newName, noReplace: true, sourceAncestors: [],
+      targetAncestors: [], sourceAccess: .belowClosedDirectory, targetAccess: .belowClosedDirectory)
+  }
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import GRPCProtobuf
+internal import Sectors
+internal import Trust
+internal import Inodes
+internal import Transport
+
+/// Runs the stored tasks while this process leads its cluster.
+package struct TaskRunner: Sendable {
+  let core: Filesystem
+  let tasks: TaskQueue
+  let keys: KeyRotation
+  let drains: Drains
+
+  /// Runs the tasks of this process's cluster while this process leads it, until the caller is cancelled.
+  package func runTasks() async {
+    await withDiscardingTaskGroup { group in
+      group.addTask { await InheritedTrashRules(filesystem: self.core).run() }
+      while !Task.isCancelled {
+        let moment = self.core.member?.stateRevision
+        let soonest = ContinuousClock.now + .milliseconds(400)
+        if self.core.member?.isLeading ?? false {
+          self.tasks.loadTasks()
+          self.tasks.table.setPreferredOwners(
+            Set(await self.core.ownersWithReservedCapacity().map { TaskQuotaOwner($0) }))
+          while let progress = self.tasks.table.startNext() { group.addTask { await self.runDueTasks(from: progress) } }
+        } else {
+          self.tasks.table.dropUnfinishedTasks()
+        }
+        // Check regularly even without a change, because the owners may be changed in another cluster.
+        try? await ProcessWideTimer.next(every: .seconds(4)) {
+          ContinuousClock.now >= soonest
+            && (self.tasks.table.hasUnfinishedTasks || self.core.member?.stateRevision != moment)
+        }
+      }
+      self.tasks.table.dropUnfinishedTasks()
+    }
+  }
+
+  /// Runs a task, and then the next ones that are due.
+  func runDueTasks(from first: TaskProgress) async {
+    var next: TaskProgress? = first
+    while let progress = next {
+      await self.run(progress)
+      next = Task.isCancelled ? nil : self.tasks.table.startNext()
+    }
+  }
+
+  private func run(_ progress: TaskProgress) async {
+    do throws(FilesystemError) {
+      let problem = try await self.perform(progress)
+      if progress.endRun() { return }
+      try await self.tasks.end(progress, .finished, problem)
+    } catch {
+      progress.retryLater(error.status.message)
+    }
+  }
+
+  /// - Returns: a message for people about files that the task could not process; empty if there are none.
+  private func perform(_ progress: TaskProgress) async throws(FilesystemError) -> String {
+    let record = progress.record
+    return switch record.kind {
+    case .rekey: try await self.keys.rekey(record, progress)
+    case .drain: try await self.performDrainTask(record, progress)
+    }
+  }
+
+  /// - Returns: a message for people about files that could not be moved completely; empty if there are none.
+  private func performDrainTask(_ record: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String
+  {
+    let problem = try await self.drains.drain(record.path, record.file, from: record.drainedGeneration, progress)
+    // The retired cluster may have had unfinished rekey tasks, and their records are lost.
+    _ = try await self.tasks.beginTask(.rekey, record.path, record.file)
+    return problem
+  }
+}

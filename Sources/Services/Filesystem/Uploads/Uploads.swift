@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Inodes
+internal import SectorStore
+internal import Sectors
+package import Trust
+
+/// Checks and begins writes of whole files.
+package struct Uploads: Sendable {
+  let core: Filesystem
+  let trash: Trash
+
+  /// Begins to write a whole file.
+  ///
+  /// - Parameters:
+  ///   - unix: owner, group and mode that only Unix machines use. Ignored when a file is replaced.
+  ///   - mustBeNew: whether an existing file is an error.
+  ///   - takesName: whether to replace the name itself, as a rename does. This replaces a symbolic link instead of
+  ///     following it, and replaces the caller's own file even if its mode forbids writing.
+  ///   - replaced: the file that must be there; nil to accept any file or none.
+  package func beginUpload(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, mustBeNew: Bool,
+    takesName: Bool = false,
+    replaced: ExpectedFile? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> Upload {
+    _ = try request.writingPrincipal()
+    return try await self.core.retryingPathLookup { () throws(FilesystemError) -> Upload? in
+      let (parent, name, place) = try await self.core.resolveParentAndName(
+        path, for: request.caller, follow: !takesName)
+      guard
+        try await self.requireUploadPermission(
+          to: place, parent, mustBeNew: mustBeNew, takesName: takesName, replaced: replaced, request),
+        let volume = try await self.core.volumeForChildrenIfPresent(of: parent)
+      else { return nil }
+      let fileID = try await self.core.numbers.next(in: volume)
+      let content = ContentPart(
+        fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
+        modified: self.core.now())
+      return Upload(
+        uploads: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
+        hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
+        access: place.access, mustBeNew: mustBeNew,
+        takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
+        displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
+        change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
+    }
+  }
+
+  func displacement(byUploadTo place: ResolvedPath, mustBeNew: Bool, _ request: OperationContext) async -> Displacement
+  {
+    let retention = Retention(.upload, mustBeNew ? .nothing : request.replacementTrashPolicy, request)
+    return await self.trash.displacement(at: place, retention, request)
+  }
+
+  /// Begins an upload that the caller names in an edit of its own; nil when the directory was removed. Checks no
+  /// permissions.
+  func beginNamelessUpload(
+    like name: PathComponent, in parent: InodeState, _ request: OperationContext
+  ) async throws(FilesystemError) -> Upload? {
+    guard let volume = try await self.core.volumeForChildrenIfPresent(of: parent) else { return nil }
+    let fileID = try await self.core.numbers.next(in: volume)
+    let content = ContentPart(
+      fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
+      modified: self.core.now())
+    return Upload(
+      uploads: self, fileID: fileID, key: FileKey.random(), path: FileReference(.root), parent: parent, name: name,
+      access: .belowClosedDirectory, mustBeNew: true, takesName: true, replaced: nil, mode: Mode(truncating: 0o600),
+      unix: nil,
+      request: request, displacement: Displacement(keepingNothing: self.trash, request),
+      change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
+  }
+
+  /// Checks permissions early, so that a client does not send a long file in vain. They are checked again when the file
+  /// gets its name.
+  ///
+  /// - Returns: false when the found file was removed meanwhile.
+  func requireUploadPermission(
+    to place: ResolvedPath, _ parent: InodeState, mustBeNew: Bool, takesName: Bool, replaced: ExpectedFile?,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> Bool {
+    guard let found = place.found else {
+      guard try await self.requireNameChangePermission(in: parent, request.caller) else { return false }
+      if replaced != nil, try await !self.wasAlreadyPerformed(request, in: parent) { throw .fileChanged }
+      return true
+    }
+    guard found.state.type != .directory else { throw .isDirectory }
+    guard !mustBeNew else {
+      if try await self.wasAlreadyPerformed(request, in: parent) { return true }
+      throw .alreadyExists
+    }
+    if takesName, found.state.type == .symbolicLink {
+      guard place.access == .open else { throw .permissionDenied }
+      return try await self.requireNameChangePermission(in: parent, request.caller)
+    }
+    guard found.state.type == .file else { throw .wrongType }
+    guard let known = try await self.core.newestVersion(found.state) else {
+      if let entry = found.entry { try await self.core.requireEntryRemoved(entry, from: parent) }
+      return false
+    }
+    let rules = known.record.attributes.part.rules
+    if takesName, place.access == .open, rules.owner == request.caller.path,
+      !self.core.permits(.write, known.record, request.caller)
+    {
+      return try await self.requireNameChangePermission(in: parent, request.caller)
+    }
+    do throws(FilesystemError) {
+      try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
+    } catch {
+      // An earlier attempt of the request may have created this file, with a mode that forbids writing.
+      if try await self.wasAlreadyPerformed(request, in: parent) { return true }
+      throw error
+    }
+    if let replaced, try await !self.wasAlreadyPerformed(request, in: parent) {
+      try replaced.requireUnchanged(
+        found.state.fileID, at: known.record.version, lastChange: known.record.content.part.plainVersion)
+    }
+    return true
+  }
+
+  /// Whether the request was performed before. The file at the path may then be the one that it created.
+  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
+    -> Bool
+  {
+    try await self.core.results.find(request.identifiedOperation, in: directory.fileID.generation) != nil
+  }
+
+  /// Requires that a caller may add and remove names in a directory; false when the directory was removed.
+  private func requireNameChangePermission(
+    in directory: InodeState, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Bool {
+    guard let known = try await self.core.newestDirectory(directory) else { return false }
+    guard self.core.permits([.write, .execute], known.record, caller) else { throw .permissionDenied }
+    return true
+  }
+
+  /// Creates an empty file. Throws if the name exists.
+  package func makeFile(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) {
+    _ = try await self.makeFileAfterPreparing(path, mode: mode, unix: unix, takesName: false, request) { _ in }
+  }
+
+  /// Creates an empty file. Throws if the name exists.
+  ///
+  /// - Parameters:
+  ///   - takesName: whether a symbolic link of that name is an error, instead of being followed.
+  ///   - prepare: called before the file gets its name.
+  func makeFileAfterPreparing(
+    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, takesName: Bool,
+    _ request: OperationContext,
+    _ prepare: (FileID) async throws(FilesystemError) -> Void
+  ) async throws(FilesystemError) -> (info: FileInfo, state: InodeState) {
+    var upload = try await self.beginUpload(
+      path, mode: mode, unix: unix, mustBeNew: true, takesName: takesName, request)
+    do throws(FilesystemError) {
+      try await prepare(upload.fileID)
+      let info = try await upload.finish(modified: nil)
+      return (info, self.core.inodes.state(upload.fileID, type: .file, key: upload.key))
+    } catch {
+      await upload.abandon()
+      throw error
+    }
+  }
+}

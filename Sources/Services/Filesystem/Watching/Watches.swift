@@ -1,0 +1,435 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+package import Trust
+
+/// Reports changes of files and directories to callers.
+package struct Watches: Sendable {
+  let core: Filesystem
+  let table: WatchTable
+
+  /// Reports the changes of a file, or of a directory and the files in it.
+  ///
+  /// Returns when a watched directory was removed or renamed, and at the end of `wait`.
+  ///
+  /// - Parameters:
+  ///   - confirm: throws if the caller's credential is no longer valid. Called before each report.
+  ///   - report: gets the changes. The first report says that the watch has begun. While `report` runs, further changes
+  ///     are collected.
+  /// - Throws: `permissionDenied` when the caller loses the permission for the path; errors of `report`.
+  package func watch(
+    _ request: WatchRequest, for caller: CallerIdentity, confirm: @Sendable () throws -> Void,
+    report: (WatchReport) async throws -> Void
+  ) async throws {
+    guard caller != .anonymous else { throw FilesystemError.permissionDenied }
+    let position = request.position.isEmpty ? nil : try WatchPosition(bytes: request.position)
+    let member = try await self.core.requireMember()
+    let (wakeUps, wakeUp) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let deadline = request.wait.map { ContinuousClock.now + $0 }
+    let listener = ChangeListener(wakeUp)
+    defer { member.changeFeed.remove(listener) }
+    try await self.table.withWatch(of: caller) { id in
+      member.addWatcher()
+      defer { member.removeWatcher() }
+      try await withThrowingTaskGroup(of: Void.self) { group in
+        group.addTask { while true { try await Task.sleep(for: WatchLimits.checkInterval); wakeUp.yield() } }
+        if let wait = request.wait {
+          group.addTask {
+            try await Task.sleep(for: wait)
+            wakeUp.yield()
+          }
+        }
+        defer { group.cancelAll() }
+        var watch = Watch(self, member, request, caller, id)
+        var next = try await watch.begin(after: position)
+        var wakeUps = wakeUps.makeAsyncIterator()
+        var pause = Duration.zero
+        while !Task.isCancelled {
+          try confirm()
+          try await watch.redirectIfRetired()
+          if let next {
+            for part in next.splitAtEventLimit(previousPosition: watch.reportedPosition) { try await report(part) }
+            watch.reportedPosition = next.position
+          }
+          // Each watch above a delegated directory begins with `unwatched`, which is not a change.
+          let hasChanges = next?.events.contains { $0.kind != .unwatched } ?? false
+          if watch.hasEnded || hasChanges && deadline != nil { return }
+          if let deadline, deadline <= .now { return }
+          // Leave time for other calls. Changes during the pause are reported together.
+          if pause >= WatchLimits.pauseMin { try await Task.sleep(for: min(pause, WatchLimits.pauseMax)) }
+          // Register the listener before reading the index, so that no change is missed.
+          member.changeFeed.wakeOnNextChange(listener)
+          if member.changeFeed.lastIndex == watch.logIndex, await wakeUps.next(isolation: #isolation) == nil { break }
+          let start = ContinuousClock.now
+          next = try await watch.next()
+          pause = max((.now - start) * 2, WatchLimits.pausePerWatch * self.table.count)
+        }
+        try Task.checkCancellation()
+      }
+    }
+  }
+
+  /// A directory that a caller may list, and its newest version.
+  ///
+  /// - Throws: `permissionDenied`, `notFound`, `notDirectory`; a redirect if other processes serve the directory.
+  func listableDirectory(
+    _ path: FileReference, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion) {
+    try await self.core.retryingPathLookup {
+      () throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion)? in
+      guard
+        let (place, state, known, _) = try await self.core.attemptFileLookup(
+          path, for: caller, follow: true, needsMember: true)
+      else { return nil }
+      // Check permission before revealing whether this is a directory.
+      try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+      try await self.core.redirectIfServedElsewhere(
+        known.record, at: place.path, then: place.path == path.path ? nil : place.path, needsMember: true)
+      guard let newest = try await self.core.newestDirectoryOrStaleHome(state)?.known else { return nil }
+      return (state, newest)
+    }
+  }
+}
+
+extension WatchReport {
+  /// Splits a report with many events. Only the last part has the new position. So a caller that continues after an
+  /// earlier part gets all events again, and misses none. Without a previous position, it gets `changesLost`.
+  func splitAtEventLimit(previousPosition former: [UInt8]) -> [WatchReport] {
+    let count = WatchLimits.eventsPerReportMax
+    guard self.events.count > count else { return [self] }
+    let earlier = former.isEmpty ? WatchPosition.unknown.bytes : former
+    return stride(from: 0, to: self.events.count, by: count).map { start in
+      let end = min(start + count, self.events.count)
+      return WatchReport(
+        events: Array(self.events[start..<end]),
+        position: end == self.events.count ? self.position : earlier)
+    }
+  }
+}
+
+/// The state of one call of `Watch`, with its position in the cluster's log.
+private struct Watch {
+  private let watches: Watches
+  private var filesystem: Filesystem { self.watches.core }
+  private let member: SectorCluster
+  private let request: WatchRequest
+  private let caller: CallerIdentity
+  private let id: UInt64
+  /// Nil if the path does not lead to a directory.
+  private var directory: DirectoryWatch?
+  /// Nil if the path leads to a directory.
+  private var file: FileWatch?
+  private var watchedFile = FileID.rootDirectory
+  /// The content id of the watched directory. Its copy has the same one after a drain.
+  private var watchedContentID: [UInt8] = []
+  /// The last log entry whose changes were processed.
+  private(set) var logIndex: UInt64 = 0
+  /// Whether the watch ends because the path no longer leads to the watched directory.
+  private(set) var hasEnded = false
+  /// The position of the last report.
+  var reportedPosition: [UInt8]
+  /// Nanoseconds since 1970 UTC.
+  private var lastReportTime: Int64 = 0
+  /// When the watch last looked for changes that the log does not show.
+  private var lastCheckTime = ContinuousClock.now
+  /// When the watch last checked where the path leads.
+  private var lastPathCheckTime = ContinuousClock.now
+  /// `logIndex` at the last check.
+  private var lastCheckedIndex: UInt64 = 0
+  private var otherClusterChanges: OtherClusterChanges
+
+  init(
+    _ watches: Watches, _ member: SectorCluster, _ request: WatchRequest, _ caller: CallerIdentity,
+    _ id: UInt64
+  ) {
+    self.watches = watches
+    self.member = member
+    self.request = request
+    self.caller = caller
+    self.id = id
+    self.reportedPosition = request.position
+    self.otherClusterChanges = OtherClusterChanges(since: watches.core.now())
+  }
+
+  private var position: WatchPosition {
+    WatchPosition(
+      generation: self.member.generation, incarnation: self.member.changeFeed.incarnation, logIndex: self.logIndex,
+      time: self.filesystem.now())
+  }
+
+  private mutating func report(_ events: [WatchEvent]) -> WatchReport {
+    self.lastReportTime = self.filesystem.now()
+    return WatchReport(events: events, position: self.position.bytes)
+  }
+
+  // MARK: Beginning
+
+  /// Reads the present state. With a position, also returns the changes since then.
+  mutating func begin(after position: WatchPosition?) async throws -> WatchReport? {
+    var events = try await self.load()
+    guard let position else {
+      let changes = try await self.changesInOtherClusters(
+        countMax: WatchLimits.otherClusterInodesPerCheckMax, isFirst: true)
+      return self.report(try await events + self.events(for: changes))
+    }
+    guard position.isInSameLog(as: self.position), let batch = self.member.changeFeed.changes(after: position.logIndex)
+    else {
+      events.append(self.lossEvent)
+      return self.report(events)
+    }
+    self.logIndex = batch.lastIndex
+    self.otherClusterChanges = OtherClusterChanges(since: Int64(clamping: position.time))
+    var changes = self.changedInodes(batch)
+    // Read all inodes of other clusters now. Later checks read only some at a time.
+    changes += try await self.changesInOtherClusters(countMax: .max)
+    let resumption = DirectoryWatch.Resumption(mayHaveRemovedNames: try await self.mayHaveRemovedNames(batch))
+    events += try await self.events(for: changes, resuming: resumption)
+    return self.report(events)
+  }
+
+  /// Whether any names in the cluster may have been removed or renamed by these changes.
+  private func mayHaveRemovedNames(_ batch: ChangeFeed.Batch) async throws(FilesystemError) -> Bool {
+    // This process does not know the log of other clusters.
+    if self.directory?.otherClusterDirectories.isEmpty == false { return true }
+    var firstVersions: [InodeNumber: Version] = [:]
+    for change in batch.changes {
+      if change.version == .absent { return true }
+      // The first version creates an inode, and removes no name. But its name counts from then on, because a report
+      // can show names that are newer than its position.
+      if change.version > 1, firstVersions[change.inode] == nil { firstVersions[change.inode] = change.version }
+    }
+    guard firstVersions.count <= Self.resumedInodesMax else { return true }
+    return try await self.withConfirmedReads { () async throws(FilesystemError) -> Bool in
+      for (inode, firstVersion) in firstVersions {
+        let file = FileID(generation: self.member.generation, inode: inode)
+        guard let record = try await self.filesystem.newestRecord(file) else { return true }
+        if record.links.part.version >= firstVersion { return true }
+      }
+      return false
+    }
+  }
+
+  /// The most inodes to read in order to find out whether names were removed.
+  private static let resumedInodesMax = 1_000
+
+  private var lossEvent: WatchEvent {
+    WatchEvent(.changesLost, self.request.path, self.watchedFile, self.file?.type ?? .directory)
+  }
+
+  /// Reads the watched file, or all watched names.
+  private mutating func load() async throws(FilesystemError) -> [WatchEvent] {
+    let path = self.request.path
+    return try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
+      // Wait until this member has applied all changes that were acknowledged before this call.
+      try await self.filesystem.waitUntilCurrent()
+      self.logIndex = self.member.changeFeed.lastIndex
+      let directory: InodeState.VerifiedVersion
+      do throws(FilesystemError) {
+        directory = try await self.watches.listableDirectory(FileReference(path), for: self.caller).known
+      } catch {
+        // The path may lead to a file. To watch a file, a caller needs no permission to read it.
+        guard try await self.isFile(error) else { throw error }
+        var watch = FileWatch(path, for: self.caller, in: self.filesystem)
+        self.watchedFile = try await watch.load()
+        (self.directory, self.file) = (nil, watch)
+        return []
+      }
+      var watch = DirectoryWatch(
+        directory.record.fileID, at: path, recursive: self.request.isRecursive, for: self.caller, self.id,
+        in: self.watches)
+      let events = try await watch.load()
+      self.watchedFile = directory.record.fileID
+      self.watchedContentID = directory.record.content.part.stableContentID
+      (self.directory, self.file) = (watch, nil)
+      return events
+    }
+  }
+
+  /// Whether listing has failed only because the path leads to a file.
+  private func isFile(_ error: FilesystemError) async throws(FilesystemError) -> Bool {
+    switch error {
+    case .notDirectory: return true
+    case .permissionDenied:
+      return try await self.filesystem.stat(self.request.path, follow: true, for: self.caller).type != .directory
+    default: return false
+    }
+  }
+
+  // MARK: Continuing
+
+  /// Sends the caller to the parent cluster after a drain, because this cluster's log shows no more changes.
+  func redirectIfRetired() async throws(FilesystemError) {
+    guard self.member.isRetired else { return }
+    try await self.filesystem.requireNoPendingSwitchOver()
+    throw self.filesystem.parentRedirection(upTo: nil)
+  }
+
+  /// The changes since the last report; nil if there is nothing to report.
+  mutating func next() async throws -> WatchReport? {
+    guard let batch = self.member.changeFeed.changes(after: self.logIndex) else {
+      // The caller was too slow to receive the changes, and they are no longer known.
+      return self.report(try await self.load() + [self.lossEvent])
+    }
+    self.logIndex = batch.lastIndex
+    var changes = self.changedInodes(batch)
+    // The log shows when the directory itself is removed. For changes of the directories above it, the path is checked
+    // at intervals.
+    var mustCheck = batch.changes.contains { $0.version == .absent && self.isWatchedFile($0.inode) }
+    if self.lastCheckTime + WatchLimits.checkInterval <= .now {
+      self.lastCheckTime = .now
+      changes += try await self.changesInOtherClusters(countMax: WatchLimits.otherClusterInodesPerCheckMax)
+      // Read the path from time to time even if nothing has changed. If this member has lost contact with the others,
+      // the read fails, and the caller continues at another member.
+      let isDue = self.lastPathCheckTime + WatchLimits.pathCheckInterval <= .now
+      mustCheck = mustCheck || isDue || self.lastCheckedIndex != self.logIndex
+      if mustCheck { self.lastPathCheckTime = .now }
+      self.lastCheckedIndex = self.logIndex
+    }
+    if mustCheck, changes.isEmpty {
+      let events = try await self.checkPath()
+      if !events.isEmpty { return self.report(events) }
+    }
+    let events = try await self.events(for: changes)
+    let isDue =
+      self.filesystem.now() - self.lastReportTime >= WatchLimits.idlePositionReportInterval && !batch.changes.isEmpty
+    return events.isEmpty && !isDue ? nil : self.report(events)
+  }
+
+  /// The changes that concern this watch, one for each inode, in the order of the log.
+  private func changedInodes(_ batch: ChangeFeed.Batch) -> [ChangedInode] {
+    var changes: [ChangedInode] = []
+    var indexes: [FileID: Int] = [:]
+    for change in batch.changes where change.version != .absent {
+      let file = FileID(generation: self.member.generation, inode: change.inode)
+      if let index = indexes[file] {
+        changes[index].lastVersion = change.version
+      } else if self.covers(file) {
+        indexes[file] = changes.count
+        changes.append(ChangedInode(fileID: file, firstVersion: change.version, lastVersion: change.version))
+      }
+    }
+    return changes
+  }
+
+  private func isWatchedFile(_ inode: InodeNumber) -> Bool {
+    self.watchedFile == FileID(generation: self.member.generation, inode: inode)
+  }
+
+  private func covers(_ file: FileID) -> Bool {
+    self.directory?.covers(file) ?? self.file?.covers(file) ?? false
+  }
+
+  /// Finds changes of inodes that other clusters store. In a delegated directory, these are the directory itself, and
+  /// files that are older than its cluster.
+  private mutating func changesInOtherClusters(
+    countMax: Int, isFirst: Bool = false
+  ) async throws(FilesystemError) -> [ChangedInode] {
+    guard let watch = self.directory else { return [] }
+    return try await self.otherClusterChanges.find(in: watch, countMax: countMax, isFirst: isFirst, self.filesystem)
+  }
+
+  /// Turns changes of inodes into events. Ends the watch if the path no longer leads to the directory.
+  private mutating func events(
+    for changes: [ChangedInode], resuming resumption: DirectoryWatch.Resumption? = nil
+  ) async throws(FilesystemError) -> [WatchEvent] {
+    if changes.isEmpty { return [] }
+    var events: [WatchEvent] = []
+    do throws(FilesystemError) {
+      // Take the watch out of this value, so that changing it copies nothing.
+      if var watch = self.directory.take() {
+        defer { self.directory = watch }
+        // If the leader changes, this runs twice. Events from the first time remain valid, because they are about
+        // committed data.
+        try await self.withConfirmedReads { () async throws(FilesystemError) in
+          events += try await watch.events(for: changes, resuming: resumption)
+        }
+      } else if var watch = self.file {
+        defer { self.file = watch }
+        try await self.withConfirmedReads { () async throws(FilesystemError) in
+          events += try await watch.events(resuming: resumption == nil ? [] : changes)
+        }
+      }
+    } catch {
+      events += try await self.removalOrRestart(after: error)
+    }
+    return events
+  }
+
+  /// Runs `body`, and confirms once for all of its reads that they were not stale. During an election, waits for the
+  /// next leader.
+  private func withConfirmedReads<Value>(
+    _ body: () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in
+      try await self.filesystem.confirmingReads(body)
+    }
+  }
+
+  /// Checks whether the path still leads to the same file, and whether the caller may watch it.
+  private mutating func checkPath() async throws(FilesystemError) -> [WatchEvent] {
+    let (path, caller) = (self.request.path, self.caller)
+    do throws(FilesystemError) {
+      return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+        () async throws(FilesystemError) -> [WatchEvent] in
+        if var watch = self.file {
+          let events = try await watch.events()
+          self.file = watch
+          return events
+        }
+        let present = try await self.watches.listableDirectory(FileReference(path), for: caller).known
+        guard present.record.fileID == self.watchedFile else { throw .notFound }
+        return []
+      }
+    } catch {
+      return try await self.removalOrRestart(after: error)
+    }
+  }
+
+  /// The events for a path that no longer leads to the watched directory. If a drain has replaced the directory with
+  /// its copy, the watch continues there.
+  ///
+  /// - Throws: any other error.
+  private mutating func removalOrRestart(after error: FilesystemError) async throws(FilesystemError) -> [WatchEvent] {
+    switch error {
+    case .notFound, .notDirectory: break
+    default: throw error
+    }
+    if try await self.leadsToCopy() { return try await self.load() + [self.lossEvent] }
+    self.hasEnded = true
+    return [WatchEvent(.removed, self.request.path, self.watchedFile, .directory)]
+  }
+
+  private func leadsToCopy() async throws(FilesystemError) -> Bool {
+    guard self.directory != nil, self.watchedFile.generation != .root else { return false }
+    do throws(FilesystemError) {
+      let record: InodeRecord = try await self.withConfirmedReads { () async throws(FilesystemError) -> InodeRecord in
+        try await self.watches.listableDirectory(FileReference(self.request.path), for: self.caller).known.record
+      }
+      return record.fileID != self.watchedFile && record.content.part.stableContentID == self.watchedContentID
+    } catch {
+      switch error {
+      case .notFound, .notDirectory, .permissionDenied: return false
+      default: throw error
+      }
+    }
+  }
+}
+
+/// A request to watch a file or directory.
+package struct WatchRequest: Sendable {
+  package let path: TreePath
+  /// Whether to watch everything below a directory, not only the names in it.
+  package var isRecursive: Bool
+  /// The position to continue after; empty to begin with the present state.
+  package var position: [UInt8]
+  /// The watch ends after the first report of a change, or after this time. Nil to watch until the task is cancelled.
+  package var wait: Duration?
+
+  package init(_ path: TreePath, isRecursive: Bool = false, after position: [UInt8] = [], wait: Duration? = nil) {
+    self.path = path
+    self.isRecursive = isRecursive
+    self.position = position
+    self.wait = wait
+  }
+}
