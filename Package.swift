@@ -188,8 +188,9 @@ package.targets += folder(
     program(
       "btrpc",
       [
-        "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore", "Signals",
-        "Telemetry", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore",
+        "Signals", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix,
+        .protobuf,
       ], settings: directing),
   ])
 
@@ -253,13 +254,21 @@ package.targets += folder(
 package.targets += folder(
   "Sources/Tools",
   [
+    // Examines a domain: the doctor, people, and plans of backups.
+    module("Administration", ["BlocktreeClient", "BlocktreeSchema", "Trees", "Trust"], settings: directing),
     // The kernel's protocol for filesystems in user space.
     module("FUSE", [.nioCore, .nioPosix]),
     // Mounts directories of a domain as folders.
     module("Mount", ["BlocktreeClient", "FUSE", "Support", "Trust", .crypto], settings: directing),
+    // Copies, moves, removes and walks trees of files.
+    module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Trust"], settings: directing),
     // A page in the browser, and WebDAV.
     module(
-      "Web", ["BlocktreeClient", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix],
+      "Web",
+      [
+        "Administration", "BlocktreeClient", "Trees", "Trust", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore,
+        .nioHTTP1, .nioPosix,
+      ],
       settings: directing),
   ])
 
@@ -270,9 +279,9 @@ package.targets += folder(
     tests(
       "ClientTests",
       [
-        "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "Relay", "Routes", "TestDomains", "TestSupport",
-        "Traces", "Transport", "Trust", "btrpc", .argumentParser, .crypto, .grpcCore, .grpcProtobuf, .logging,
-        .nioCore, .nioPosix, .protobuf, .tracing,
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "Relay", "Routes",
+        "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc", .argumentParser, .crypto,
+        .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
       ]),
     tests(
       "DiscoveryTests",
@@ -329,8 +338,11 @@ package.targets += folder(
         "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
         .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
       ]),
+    tests("TreesTests", ["BlocktreeClient", "DaemonClusters", "EmbeddedClusters", "Trees"]),
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
-    tests("WebTests", ["BlocktreeClient", "TestSupport", "Web", "btrpc", .nioCore, .nioEmbedded, .nioHTTP1]),
+    tests(
+      "WebTests",
+      ["Administration", "BlocktreeClient", "TestSupport", "Trees", "Web", .nioCore, .nioEmbedded, .nioHTTP1]),
   ])
 
 package.targets += folder(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 
 /// One of many files to process: if it fails, the others are still processed.
@@ -15,13 +16,16 @@ enum ContinueOnError {
     do {
       try await body()
       return true
-    } catch let error as BlocktreeError {
-      let failure = PathFailure(path: path.text, error: error)
-      guard error.affectsOneFile else { throw failure }
-      if error.reason == .notFound { return true }
-      CommandOutput.flushQuietly()
-      CommandOutput.printError(ErrorText.line(for: failure))
+    } catch {
+      if (error as? BlocktreeError)?.reason == .notFound { return true }
+      try self.report(PathFailure(path: path.text, error: error))
       return false
     }
+  }
+
+  static func report(_ failure: PathFailure) throws {
+    guard let error = failure.error as? BlocktreeError else { throw failure.error }
+    guard error.affectsOneFile else { throw failure }
+    CommandOutput.printNote(ErrorText.text(for: failure))
   }
 }

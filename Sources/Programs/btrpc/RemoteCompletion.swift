@@ -1,10 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import FoundationEssentials
 
 extension RemotePath {
+  /// Parses an argument. The error describes the form of a path.
+  package static func parse(_ argument: String) throws -> RemotePath {
+    guard let path = RemotePath(argument: argument) else {
+      throw ValidationError("A path of the domain must begin with /, or with bt:// and the domain.")
+    }
+    return path
+  }
+
   /// Completes paths of the domain in the shell.
   static let completion = CompletionKind.custom { arguments, _, prefix in
     await RemoteCompletion.shellCompletions(for: prefix, arguments: arguments)

@@ -34,8 +34,8 @@ package struct WebServer: Sendable {
   private static let idleTimeout = TimeAmount.seconds(120)
   private static let headerByteCountMax = 64 << 10
 
-  private let client: Client
-  private let program: any CommandLineFunctions
+  private let trees: WebTrees
+  private let profileDirectory: String
   private let port: Int
   private let presetWebDAVPassword: String?
   private let isReadOnly: Bool
@@ -44,11 +44,12 @@ package struct WebServer: Sendable {
   ///   - port: 0 for any free port.
   ///   - password: the password for file managers; nil for a new one.
   ///   - isReadOnly: whether to refuse all changes.
+  ///   - note: logs a remark about a move that has succeeded.
   package init(
-    _ client: Client, _ program: any CommandLineFunctions, port: Int = 0, password: String? = nil,
-    isReadOnly: Bool = false
+    _ client: Client, profileDirectory: String, port: Int = 0, password: String? = nil,
+    isReadOnly: Bool = false, note: @escaping @Sendable (String) -> Void
   ) {
-    (self.client, self.program, self.port) = (client, program, port)
+    (self.trees, self.profileDirectory, self.port) = (WebTrees(client: client, note: note), profileDirectory, port)
     (self.presetWebDAVPassword, self.isReadOnly) = (password, isReadOnly)
   }
 
@@ -100,7 +101,8 @@ package struct WebServer: Sendable {
       let access = AccessGuard(port: port, password: self.presetWebDAVPassword)
       site.withLock {
         $0 = WebSite(
-          client: self.client, program: self.program, access: access, start: start, isReadOnly: self.isReadOnly,
+          trees: self.trees, profileDirectory: self.profileDirectory, access: access, start: start,
+          isReadOnly: self.isReadOnly,
           jobs: jobs)
       }
       let origin = "http://\(Self.host):\(port)"

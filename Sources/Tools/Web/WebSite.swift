@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -8,7 +9,7 @@ internal import NIOCore
 /// Checks who sent a request, and passes it to a part of the site.
 struct WebSite: Sendable {
   let client: Client
-  let program: any CommandLineFunctions
+  let trees: WebTrees
   let access: AccessGuard
   /// The file or directory that the page's one-time address opens.
   let startPath: WebPath
@@ -20,11 +21,11 @@ struct WebSite: Sendable {
   let formerFiles = DAVFormerFiles()
 
   init(
-    client: Client, program: any CommandLineFunctions, access: AccessGuard, start: WebPath, isReadOnly: Bool, jobs: Jobs
+    trees: WebTrees, profileDirectory: String, access: AccessGuard, start: WebPath, isReadOnly: Bool, jobs: Jobs
   ) {
-    (self.client, self.program, self.access) = (client, program, access)
+    (self.client, self.trees, self.access) = (trees.client, trees, access)
     (self.startPath, self.isReadOnly, self.jobs) = (start, isReadOnly, jobs)
-    self.domainStatusCache = DomainStatusCache(client, program)
+    self.domainStatusCache = DomainStatusCache(trees.client, profileDirectory)
   }
 
   /// Whether everyone may enter a directory, by the modes of all directories on its path. Nil counts as the root
@@ -64,7 +65,7 @@ struct WebSite: Sendable {
   private func redirectPage(to place: String) -> Response {
     let link = HTML("a", ["href": place], "Open the page")
     var response = Response.html(
-      .ok, Page(title: "Blocktree", path: "", principalPath: nil).html(link, self.program))
+      .ok, Page(title: "Blocktree", path: "", principalPath: nil).html(link))
     if let refresh = HTTPField.Name("Refresh") { response.headers[refresh] = "0; url=\(place)" }
     return response
   }
@@ -97,8 +98,8 @@ struct WebSite: Sendable {
 
   /// A page with the command line's text for an error.
   func errorPage(_ error: any Error, about path: String?, isNew: Bool = false, _ request: RequestHead) -> Response {
-    let sentence = self.program.sentence(for: error, about: path, isNew: isNew)
-    let status = HTTPResponse.Status(self.program.cause(of: error))
+    let sentence = ErrorText.sentence(for: error, about: path, isNew: isNew)
+    let status = HTTPResponse.Status(PathFailure.cause(of: error))
     return self.page(request, "This did not work", status: status, self.notice(sentence))
   }
 
@@ -110,7 +111,7 @@ struct WebSite: Sendable {
     _ request: RequestHead, _ title: String, status: HTTPResponse.Status = .ok, _ content: HTML...
   ) -> Response {
     let page = Page(title: title, path: request.path, principalPath: self.client.profile.path)
-    return .html(status, page.html(.all(content), self.program))
+    return .html(status, page.html(.all(content)))
   }
 
   private func refusalPage(_ refusal: AccessGuard.Refusal, _ request: RequestHead) -> Response {
@@ -127,7 +128,7 @@ struct WebSite: Sendable {
       }
     var response = Response.html(
       refusal == .credentials ? .unauthorized : .forbidden,
-      Page(title: "No access", path: "", principalPath: nil).html(self.notice(sentence), self.program))
+      Page(title: "No access", path: "", principalPath: nil).html(self.notice(sentence)))
     if refusal == .credentials { response.headers[.wwwAuthenticate] = "Basic realm=\"Blocktree\", charset=\"UTF-8\"" }
     return response.withSecurityHeaders(request)
   }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Administration
+import Trees
 import BlocktreeClient
 import Foundation
 import TestSupport

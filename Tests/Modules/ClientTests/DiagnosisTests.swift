@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Administration
+import Trees
 import ArgumentParser
 import BlocktreeClient
 import BlocktreeSchema

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Administration
+import Trees
 import ArgumentParser
 import BlocktreeClient
 import Testing
 import Web
-import btrpc
 
 /// Answers with the texts of the command line.
-let answers = WebBackend(options: GlobalOptions())
 
 func source(_ html: HTML) -> String { String(decoding: html.bytes, as: UTF8.self) }
 
@@ -45,11 +45,11 @@ struct RenderingTests {
   @Test("Names in every script are listed and linked", arguments: names)
   func table(name: String) throws {
     let entry = DirectoryEntry(name: name, id: FileID(generation: 1, inode: 7), type: .file, info: info())
-    let html = source(FileTable(directory: .root, entries: [entry]).html(answers))
+    let html = source(FileTable(directory: .root, entries: [entry]).html())
     let path = WebPath.root.appending(name)
     #expect(html.contains("href=\"/files\(path.encoded)\""))
     #expect(WebPath(encoded: path.encoded) == path)
-    #expect(html.contains("<bdi>\(source(.text(answers.escapingInvisibles(name))))</bdi>"))
+    #expect(html.contains("<bdi>\(source(.text(Terminal.escaped(name))))</bdi>"))
     #expect(!html.contains("<script") && !html.contains("<img") && !html.contains("\u{202E}"))
   }
 
@@ -60,7 +60,7 @@ struct RenderingTests {
     }
     let entries = [entry("b", .file, 1), entry("A", .file, 9), entry("z", .directory, 0), entry("c", .file, 5)]
     func names(_ order: FileTable.Order) -> [Substring] {
-      source(FileTable(directory: .root, entries: entries, order: order).html(answers)).matches(of: /<bdi>(.)<\/bdi>/)
+      source(FileTable(directory: .root, entries: entries, order: order).html()).matches(of: /<bdi>(.)<\/bdi>/)
         .map(\.1)
     }
     #expect(names(.name) == ["z", "A", "b", "c"])
@@ -106,7 +106,7 @@ struct RenderingTests {
       .init(directory: "/site-b/lab", health: .well, leader: "/site-b/lab/x", spareCount: 0, processes: []),
     ]
     picture.findings = [.init(health: .failed, problem: "it <b>hangs</b>", remedy: "start it", command: "btnode run")]
-    let html = source(DomainView(picture).html(formattedBy: answers))
+    let html = source(DomainView(picture).html())
     #expect(html.contains("12 entries behind") && html.contains("value=\"75\"") && html.contains("no leader"))
     #expect(html.contains("it &lt;b&gt;hangs&lt;/b&gt;") && html.contains("<code>btnode run</code>"))
     #expect(!html.contains("All is well"))
@@ -125,7 +125,7 @@ struct RenderingTests {
     picture.links = [("/a", "/b", "kept"), ("/b", "/a", "kept"), ("/a", "/b", "called back")].map {
       .init(process: $0, peer: $1, kind: $2, byteCount: 9, age: .seconds(3))
     }
-    #expect(source(DomainView(picture).html(formattedBy: answers)).matches(of: /<tr><td><bdi>\/a/).count == 2)
+    #expect(source(DomainView(picture).html()).matches(of: /<tr><td><bdi>\/a/).count == 2)
   }
 
   @Test("Removed files are listed by their original names, latest first, and can be restored", arguments: names)
@@ -138,8 +138,8 @@ struct RenderingTests {
     }
     let directory = try #require(WebPath(tree: "/d"))
     let html = source(
-      RemovedFilesTable(directory: directory, entries: [entry(1, "old"), entry(2, name)]).html(answers))
-    #expect(html.contains("<bdi>\(source(.text(answers.escapingInvisibles(name))))</bdi>"))
+      RemovedFilesTable(directory: directory, entries: [entry(1, "old"), entry(2, name)]).html())
+    #expect(html.contains("<bdi>\(source(.text(Terminal.escaped(name))))</bdi>"))
     let places = html.matches(of: /name="place" value="([^"]+)"/).map { String($0.1) }
     #expect(places == ["/d/.trash-2", "/d/.trash-1"])
     #expect(!html.contains("<script") && !html.contains("<img"))
@@ -158,11 +158,11 @@ struct RenderingTests {
     }
     let file = try #require(WebPath(tree: "/d")).appending(name)
     let entries = [entry(1, name), entry(3, name)]
-    let html = source(VersionsTable(file: file, entries: entries).html(answers))
+    let html = source(VersionsTable(file: file, entries: entries).html())
     #expect(html.matches(of: /name="place" value="([^"]+)"/).map { String($0.1) } == ["/d/.trash-3", "/d/.trash-1"])
     #expect(!html.contains("<script") && !html.contains("<img"))
-    #expect(!source(VersionsTable(file: file, entries: entries, isReadOnly: true).html(answers)).contains("<form"))
-    #expect(source(VersionsTable(file: file, entries: []).html(answers)).contains("There are no former versions."))
+    #expect(!source(VersionsTable(file: file, entries: entries, isReadOnly: true).html()).contains("<form"))
+    #expect(source(VersionsTable(file: file, entries: []).html()).contains("There are no former versions."))
   }
 
   @Test("The page says if it does not show all removed files")
@@ -173,7 +173,7 @@ struct RenderingTests {
       return DirectoryEntry(name: item.name, id: FileID(generation: 1, inode: 7), type: .file, trash: item)
     }
     func isTruncated(_ entries: [DirectoryEntry]) -> Bool {
-      source(RemovedFilesTable(directory: .root, entries: entries).html(answers)).contains("btrpc trash list")
+      source(RemovedFilesTable(directory: .root, entries: entries).html()).contains("btrpc trash list")
     }
     #expect(isTruncated(entries) && !isTruncated(entries.dropLast()))
   }
@@ -194,7 +194,7 @@ struct RenderingTests {
     var ann = person("/people/ann", days: 300)
     ann.rights = [.init(directory: "/projects", kind: .permission(6))]
     let list = DomainPeopleList(people: [ann, person("/people/bob", days: 3), person("/people/eve", days: -1)])
-    let html = source(PeopleView(list).html(answers, now: now))
+    let html = source(PeopleView(list).html(now: now))
     #expect(html.matches(of: /class="warned"/).count == 1 && html.matches(of: /class="failed"/).count == 1)
     #expect(html.contains("read and write <a href=\"/files/projects/?about\">"))
   }

@@ -38,6 +38,9 @@ package struct CopiedAttributes: Hashable, Sendable {
       unix: self.unix)
   }
 
+  /// The changes for a symbolic link, whose permissions have no effect.
+  package var symbolicLinkChanges: AttributeChanges { AttributeChanges(modified: self.modified) }
+
   /// Whether a copy lacks any of these attributes, apart from the modification time, which was set with the write.
   package func areMissing(from written: FileInfo) -> Bool {
     var present = CopiedAttributes(written)

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
+
 extension CommandOutput {
   /// Prints a remark about a command that succeeds, on standard error.
   static func printNote(_ note: String, about path: String) { self.printNote("\(path): \(note)") }
@@ -8,5 +10,10 @@ extension CommandOutput {
   static func printNote(_ note: String) {
     self.flushQuietly()
     self.printError(Terminal.escaped("btrpc: \(note)"))
+  }
+
+  /// Warns on standard error that the output for a path may be stale.
+  static func noteStale(_ path: String) {
+    self.printNote("this may be stale, as the parent cluster cannot be reached", about: path)
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import BlocktreeClient
 
 /// A file in JSON.
@@ -117,7 +118,7 @@ extension FileInfo {
     }
     for principal in self.readcaps { rows.append(["readcap:", Terminal.escaped(principal)]) }
     if case .kept(let seconds) = self.trash {
-      rows.append(["trash:", seconds == 0 ? "off" : "removed files are kept for \(TrashRetention.text(seconds))"])
+      rows.append(["trash:", seconds == 0 ? "off" : "removed files are kept for \(TrashText.retention(seconds))"])
     }
     for (name, time) in [
       ("modified:", self.modified), ("changed:", self.changed), ("accessed:", self.accessed),

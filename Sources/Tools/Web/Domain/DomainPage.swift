@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Administration
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -12,7 +14,7 @@ struct DomainPage: Sendable {
 
   func response(_ request: RequestHead) async -> Response {
     let status = await self.site.domainStatusCache.status()
-    return self.site.page(request, "Domain", DomainView(status).html(formattedBy: self.site.program))
+    return self.site.page(request, "Domain", DomainView(status).html())
   }
 }
 
@@ -22,28 +24,28 @@ package struct DomainView: Sendable {
 
   package init(_ picture: DomainStatus) { self.status = picture }
 
-  package func html(formattedBy program: any CommandLineFunctions) -> HTML {
+  package func html() -> HTML {
     HTML(
       "div", ["id": "domain", "data-live": "5"],
       HTML("h1", [:], "Domain"), HTML("p", ["class": "hint"], HTML("code", [:], .text(self.status.domain))),
-      self.findings(formattedBy: program), self.clusterTree(formattedBy: program), self.tasks(formattedBy: program),
-      self.connectionTable(formattedBy: program),
-      .all(self.status.omissions.map { HTML("p", ["class": "hint"], .text(program.escapingInvisibles($0))) }),
-      HTML("p", ["class": "hint"], "As of ", .time(self.status.time, program)))
+      self.findings(), self.clusterTree(), self.tasks(),
+      self.connectionTable(),
+      .all(self.status.omissions.map { HTML("p", ["class": "hint"], .text(Terminal.escaped($0))) }),
+      HTML("p", ["class": "hint"], "As of ", .time(self.status.time)))
   }
 
   // MARK: Findings
 
-  private func findings(formattedBy program: any CommandLineFunctions) -> HTML {
+  private func findings() -> HTML {
     let rows = self.status.findings.map { finding in
       let command = finding.command.map { command in
         HTML(
-          "div", ["class": "command"], HTML("code", [:], .text(program.escapingInvisibles(command))), Self.copyButton)
+          "div", ["class": "command"], HTML("code", [:], .text(Terminal.escaped(command))), Self.copyButton)
       }
       return HTML(
         "li", ["class": finding.health.rawValue],
-        HTML("strong", [:], .text(program.escapingInvisibles(finding.problem))),
-        HTML("div", [:], .text(program.escapingInvisibles(finding.remedy))), command ?? .none)
+        HTML("strong", [:], .text(Terminal.escaped(finding.problem))),
+        HTML("div", [:], .text(Terminal.escaped(finding.remedy))), command ?? .none)
     }
     let words = rows.isEmpty ? "All is well." : "Everything works, but there are recommendations:"
     let well = self.status.isWell ? HTML("p", ["class": "well"], .text(words)) : .none
@@ -75,7 +77,7 @@ package struct DomainView: Sendable {
     }
   }
 
-  private func clusterTree(formattedBy program: any CommandLineFunctions) -> HTML {
+  private func clusterTree() -> HTML {
     // Show the root even if none of its processes answers.
     var clusters = self.status.clusters
     let first = clusters.firstIndex { $0.directory == "/" }
@@ -85,10 +87,10 @@ package struct DomainView: Sendable {
     for cluster in clusters { root.add(cluster) }
     return HTML(
       "section", ["aria-label": "Processes"], HTML("h2", [:], "Processes"),
-      HTML("ul", ["class": "tree"], Self.subtree(root, formattedBy: program)))
+      HTML("ul", ["class": "tree"], Self.subtree(root)))
   }
 
-  private static func subtree(_ node: ClusterSubtree, formattedBy program: any CommandLineFunctions) -> HTML {
+  private static func subtree(_ node: ClusterSubtree) -> HTML {
     let cluster = node.cluster
     let state =
       switch (cluster.leader, cluster.spareCount) {
@@ -105,30 +107,30 @@ package struct DomainView: Sendable {
     let place = WebPath(names: directory.names, meansDirectory: true)
     let title = HTML(
       "div", ["class": "cluster \(cluster.health.rawValue)"],
-      HTML("a", ["href": "/files" + place.encoded], .name(cluster.directory, program)),
+      HTML("a", ["href": "/files" + place.encoded], .name(cluster.directory)),
       HTML("span", ["class": "hint"], .text(state)))
     let processes = cluster.processes.map {
-      Self.process($0, isLeader: $0.name == cluster.leader, formattedBy: program)
+      Self.process($0, isLeader: $0.name == cluster.leader)
     }
-    let below = node.below.map { Self.subtree($0, formattedBy: program) }
+    let below = node.below.map { Self.subtree($0) }
     return HTML(
       "li", [:], title, HTML("ul", ["class": "processes"], .all(processes)),
       below.isEmpty ? .none : HTML("ul", [:], .all(below)))
   }
 
   private static func process(
-    _ process: DomainStatus.Process, isLeader: Bool, formattedBy program: any CommandLineFunctions
+    _ process: DomainStatus.Process, isLeader: Bool
   ) -> HTML {
     var facts: [HTML] = []
     if let problem = process.problem {
-      facts.append(HTML("span", ["class": "failed"], .text(program.escapingInvisibles(problem))))
+      facts.append(HTML("span", ["class": "failed"], .text(Terminal.escaped(problem))))
     }
     if let role = process.role { facts.append(HTML("span", ["class": "role"], .text(role))) }
-    if let way = process.route { facts.append(.text(program.escapingInvisibles(way))) }
+    if let way = process.route { facts.append(.text(Terminal.escaped(way))) }
     if let lag = process.lag, lag > 0 { facts.append(.text("\(lag) \(lag == 1 ? "entry" : "entries") behind")) }
     var disk = HTML.none
     if let used = process.usedByteCount, let free = process.freeByteCount, used <= .max - free, used + free > 0 {
-      let text = "\(program.size(used)) used, \(program.size(free)) free"
+      let text = "\(Format.size(used)) used, \(Format.size(free)) free"
       let percent = Double(used) / Double(used + free) * 100
       disk = .all(
         HTML(
@@ -137,18 +139,18 @@ package struct DomainView: Sendable {
         HTML("span", ["class": "hint"], .text(text)))
     }
     let end = process.certificateEnd.map {
-      HTML("span", ["class": "hint"], "certificate until ", .time($0, program))
+      HTML("span", ["class": "hint"], "certificate until ", .time($0))
     }
     return HTML(
       "li", ["class": "process \(process.health.rawValue)\(isLeader ? " leader" : "")"],
-      HTML("strong", [:], .name(process.name, program)),
+      HTML("strong", [:], .name(process.name)),
       HTML("span", [:], .all(facts.enumerated().map { $0.offset == 0 ? $0.element : .all(", ", $0.element) })), disk,
       end ?? .none)
   }
 
   // MARK: Activity
 
-  private func tasks(formattedBy program: any CommandLineFunctions) -> HTML {
+  private func tasks() -> HTML {
     guard let tasks = self.status.tasks, !tasks.isEmpty else { return .none }
     let rows = tasks.map { task in
       let (done, total) = (Double(task.bytesDone), Double(task.bytesTotal))
@@ -161,25 +163,25 @@ package struct DomainView: Sendable {
           HTML("progress", [:])
         }
       return HTML(
-        "tr", [:], HTML("td", [:], .text(task.kind.description)), HTML("td", [:], .name(task.path, program)),
+        "tr", [:], HTML("td", [:], .text(task.kind.description)), HTML("td", [:], .name(task.path)),
         HTML("td", [:], bar),
         HTML("td", ["class": "number"], .text("\(task.inodesDone) of \(max(task.inodesDone, task.inodesTotal))")),
         HTML(
           "td", ["class": "number"],
-          .text("\(program.size(task.bytesDone)) of \(program.size(max(task.bytesDone, task.bytesTotal)))")),
-        HTML("td", [:], .text(program.escapingInvisibles(task.problem ?? task.step))))
+          .text("\(Format.size(task.bytesDone)) of \(Format.size(max(task.bytesDone, task.bytesTotal)))")),
+        HTML("td", [:], .text(Terminal.escaped(task.problem ?? task.step))))
     }
     return self.table("Tasks", ["Task", "Path", "State", "Files", "Bytes", "Now"], rows)
   }
 
-  private func connectionTable(formattedBy program: any CommandLineFunctions) -> HTML {
+  private func connectionTable() -> HTML {
     guard let links = self.status.links, !links.isEmpty || self.status.relayedByteCount > 0 else { return .none }
     let rows = Self.mergingDuplicates(links).map { link in
       HTML(
-        "tr", [:], HTML("td", [:], .name(link.process, program)), HTML("td", [:], .name(link.peer, program)),
-        HTML("td", [:], .text(program.escapingInvisibles(link.kind))),
-        HTML("td", ["class": "number"], .text(program.size(link.byteCount))),
-        HTML("td", ["class": "number"], .text(program.duration(link.age))))
+        "tr", [:], HTML("td", [:], .name(link.process)), HTML("td", [:], .name(link.peer)),
+        HTML("td", [:], .text(Terminal.escaped(link.kind))),
+        HTML("td", ["class": "number"], .text(Format.size(link.byteCount))),
+        HTML("td", ["class": "number"], .text(Format.duration(link.age))))
     }
     let total = self.status.relayedByteCount
     return .all(
@@ -189,7 +191,7 @@ package struct DomainView: Sendable {
         : HTML(
           "p", [:],
           .text(
-            "Relayed for other processes since they started: \(program.size(total))")))
+            "Relayed for other processes since they started: \(Format.size(total))")))
   }
 
   /// Merges equal links: both processes report a link, and there may be several between two processes.

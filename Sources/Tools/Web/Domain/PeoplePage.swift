@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Administration
+internal import Trees
 package import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -12,8 +14,8 @@ struct PeoplePage: Sendable {
 
   func response(_ request: RequestHead) async -> Response {
     do {
-      let list = try await self.site.program.people(self.site.client)
-      return self.site.page(request, "People", PeopleView(list).html(self.site.program, now: .now))
+      let list = try await PeopleSearch(self.site.client).run()
+      return self.site.page(request, "People", PeopleView(list).html(now: .now))
     } catch {
       return self.site.errorPage(error, about: "/", request)
     }
@@ -31,17 +33,17 @@ package struct PeopleView: Sendable {
 
   package init(_ list: DomainPeopleList) { self.list = list }
 
-  package func html(_ program: any CommandLineFunctions, now: Timestamp) -> HTML {
+  package func html(now: Timestamp) -> HTML {
     let rows = self.list.people.map { person in
-      var end = person.expires.map { HTML.time($0, program) } ?? .none
+      var end = person.expires.map { HTML.time($0) } ?? .none
       if let expires = person.expires, expires.seconds < now.seconds + Int64(Self.expiryWarningSeconds) {
         end = HTML("span", ["class": expires < now ? "failed" : "warned"], end)
       }
-      let problem = person.problem.map { HTML("div", ["class": "failed"], .text(program.escapingInvisibles($0))) }
-      let rights = person.rights.prefix(Self.rightCountMax).map { Self.right($0, program) }
+      let problem = person.problem.map { HTML("div", ["class": "failed"], .text(Terminal.escaped($0))) }
+      let rights = person.rights.prefix(Self.rightCountMax).map { Self.right($0) }
       let more = person.rights.count - rights.count
       return HTML(
-        "tr", [:], HTML("td", [:], .name(person.path, program)), HTML("td", [:], end, problem ?? .none),
+        "tr", [:], HTML("td", [:], .name(person.path)), HTML("td", [:], end, problem ?? .none),
         HTML(
           "td", [:],
           HTML("ul", ["class": "rights"], .all(rights), more > 0 ? HTML("li", [:], .text("and \(more) more")) : .none)))
@@ -54,13 +56,13 @@ package struct PeopleView: Sendable {
     return .all(
       HTML("h1", [:], "People"), self.list.people.isEmpty ? HTML("p", [:], "There are no people yet.") : table,
       HTML("p", ["class": "hint"], .text(note)),
-      .all(self.list.omissions.map { HTML("p", ["class": "hint"], .text(program.escapingInvisibles($0))) }),
+      .all(self.list.omissions.map { HTML("p", ["class": "hint"], .text(Terminal.escaped($0))) }),
       HTML(
         "p", [:], "To add a person, run ", HTML("code", [:], "btrpc user add /people/NAME --create-profile DIR"),
         "."))
   }
 
-  private static func right(_ right: DomainPeopleList.Right, _ program: any CommandLineFunctions) -> HTML {
+  private static func right(_ right: DomainPeopleList.Right) -> HTML {
     let what =
       switch right.kind {
       case .owner: "owns "
@@ -71,6 +73,6 @@ package struct PeopleView: Sendable {
     let path = WebPath(tree: right.directory) ?? .root
     let place = WebPath(names: path.names, meansDirectory: true)
     return HTML(
-      "li", [:], .text(what), HTML("a", ["href": "/files\(place.encoded)?about"], .name(right.directory, program)))
+      "li", [:], .text(what), HTML("a", ["href": "/files\(place.encoded)?about"], .name(right.directory)))
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HummingbirdCore
 
@@ -11,7 +12,6 @@ struct Archive: Sendable {
   static let omissionsFileName = "NOT IN THIS ARCHIVE.txt"
 
   let client: Client
-  let program: any CommandLineFunctions
   let paths: [WebPath]
 
   func response(_ slot: TransferLimiter.Slot) -> ResponseBody {
@@ -86,7 +86,7 @@ struct Archive: Sendable {
       default: omissions.append("\(path.text): it is a \(info.type)")
       }
     } catch let error as BlocktreeError {
-      omissions.append(self.program.sentence(for: error, about: path.text, isNew: false))
+      omissions.append(ErrorText.sentence(for: error, about: path.text, isNew: false))
     }
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -110,13 +111,13 @@ struct FileActions: Sendable {
   // MARK: Long operations
 
   private func move(_ path: WebPath, to newPath: WebPath) async -> Response {
-    let (client, program) = (self.site.client, self.site.program)
+    let trees = self.site.trees
     return await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { _ in
       do {
-        try await program.move(path.text, to: newPath.text, replaces: false, client)
+        try await trees.move(path.text, to: newPath.text, replaces: false)
         return .done
       } catch {
-        return .failed(program.sentence(for: error, about: newPath.text, isNew: true))
+        return .failed(ErrorText.sentence(for: error, about: newPath.text, isNew: true))
       }
     }
   }
@@ -124,15 +125,15 @@ struct FileActions: Sendable {
   private func restore(
     _ path: WebPath, then next: WebPath, _ body: @escaping @Sendable (TrashRestorer) async throws -> RestoreReport
   ) async -> Response {
-    let (client, program) = (self.site.client, self.site.program)
+    let trees = self.site.trees
     return await self.beginJob("Restoring \(path.text)", then: next) { progress in
       do {
-        let report = try await body(TrashRestorer(client, copier: program.trashCopier(client)) { progress.add() })
-        let notes = program.notes(on: report)
+        let report = try await body(TrashRestorer(trees.client, copier: trees.trashCopier) { progress.add() })
+        let notes = TrashText.notes(on: report)
         guard report.failures.isEmpty else { return .failed(notes.joined(separator: ". ")) }
         return notes.isEmpty ? .done : .doneWithNotes(notes)
       } catch {
-        return .failed(program.sentence(for: error, about: path.text, isNew: false))
+        return .failed(ErrorText.sentence(for: error, about: path.text, isNew: false))
       }
     }
   }
@@ -141,8 +142,7 @@ struct FileActions: Sendable {
   private static let retentionCheckSelectionMax = 50
 
   private func removalConfirmationPage(_ places: [WebPath]) async -> Response {
-    let program = self.site.program
-    let list = places.prefix(100).map { HTML("li", [:], .name($0.text, program)) }
+    let list = places.prefix(100).map { HTML("li", [:], .name($0.text)) }
     let more = places.count > 100 ? HTML("li", [:], .text("and \(places.count - 100) more")) : .none
     let credentials = "If there are credentials among them, their people and processes are locked out for good."
     // Nil if unknown.
@@ -169,29 +169,16 @@ struct FileActions: Sendable {
   }
 
   private func remove(_ places: [WebPath], isPermanent: Bool) async -> Response {
-    let (client, program) = (self.site.client, self.site.program)
+    let trees = self.site.trees
     let title = places.count == 1 ? "Removing \(places[0].text)" : "Removing \(places.count) files and directories"
     return await self.beginJob(title, then: places.first?.parent ?? .root) { progress in
       var sentence: String?
       for place in places {
-        do throws(TreeRemoval.PathError) {
-          try await TreeRemoval(client: client, progress: progress, isPermanent: isPermanent).run(place)
-        } catch {
-          sentence = sentence ?? Self.sentence(error, program)
-        }
+        let failure = await trees.remove(place, isPermanent: isPermanent, progress: progress)
+        sentence = sentence ?? failure.map { ErrorText.sentence(for: $0) }
       }
       return sentence.map { .failed($0) } ?? .done
     }
-  }
-
-  static func sentence(_ failure: TreeRemoval.PathError, _ program: any CommandLineFunctions) -> String {
-    if let error = failure.error as? TreeRemoval.DelegatedDirectoryError {
-      return "\(error.path): it has a cluster of its own; run 'btrpc process drain' first"
-    }
-    if failure.error is TreeRemoval.KeptDirectoryError {
-      return "\(failure.path): the directory stays in the trash, as it has removed files that you may not delete"
-    }
-    return program.sentence(for: failure.error, about: failure.path, isNew: false)
   }
 
   /// Starts an operation that may take long. If it does, the next page shows its progress.

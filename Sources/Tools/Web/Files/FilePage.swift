@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -13,12 +14,11 @@ struct FilePage: Sendable {
   private static let previewByteCountMax = 256 << 10
 
   func response(_ request: RequestHead) async -> Response {
-    let program = self.site.program
     let preview = self.info.type == .directory ? .none : await self.preview()
     let isReached = await self.site.isEnterableByAll(self.path.parent)
     return self.site.page(
-      request, self.path.name ?? "/", Breadcrumbs(self.path).html(program),
-      JobList(jobs: self.site.jobs.all, returnPath: self.path).html(program),
+      request, self.path.name ?? "/", Breadcrumbs(self.path).html(),
+      JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
       HTML("p", ["class": "actions"], self.downloadButton, self.trashButton), preview,
       HTML(
         "div", ["class": "cards"], self.detailsSection, self.readersSection(isReached),
@@ -47,7 +47,7 @@ struct FilePage: Sendable {
   private func preview() async -> HTML {
     guard self.info.type == .file, self.info.size > 0 else { return .none }
     if MediaType.pictureType(self.path.name ?? "") != nil {
-      let name = self.site.program.escapingInvisibles(self.path.name ?? "")
+      let name = Terminal.escaped(self.path.name ?? "")
       return HTML("p", ["class": "preview"], HTML("img", ["src": "/raw" + self.path.encoded, "alt": name]))
     }
     do {
@@ -60,18 +60,17 @@ struct FilePage: Sendable {
         HTML("pre", ["class": "preview", "tabindex": "0", "dir": "auto"], .text(text)),
         note.map { HTML("p", ["class": "hint"], .text($0)) } ?? .none)
     } catch {
-      return self.site.notice(self.site.program.sentence(for: error, about: self.path.text, isNew: false))
+      return self.site.notice(ErrorText.sentence(for: error, about: self.path.text, isNew: false))
     }
   }
 
   private var detailsSection: HTML {
-    let program = self.site.program
     var rows: [(String, HTML)] = [
-      ("Kind", .text(self.info.type.description)), ("Changed", .time(self.info.modified, program)),
-      ("Owner", .name(self.info.owner, program)), ("Group", .name(self.info.group, program)),
+      ("Kind", .text(self.info.type.description)), ("Changed", .time(self.info.modified)),
+      ("Owner", .name(self.info.owner)), ("Group", .name(self.info.group)),
       ("Mode", .text(self.info.mode.description)),
     ]
-    if self.info.type == .file { rows.insert(("Size", .text(program.size(self.info.size))), at: 1) }
+    if self.info.type == .file { rows.insert(("Size", .text(Format.size(self.info.size))), at: 1) }
     let list = rows.map { HTML.all(HTML("dt", [:], .text($0.0)), HTML("dd", [:], $0.1)) }
     return HTML("section", [:], HTML("h2", [:], "Details"), HTML("dl", ["class": "facts"], .all(list)))
   }
@@ -79,19 +78,18 @@ struct FilePage: Sendable {
   // MARK: Readers
 
   private func readersSection(_ isEnterableByAll: Bool) -> HTML {
-    let program = self.site.program
     let readers = ReadAccessSummary(self.info, isReached: isEnterableByAll).readers.map { reader -> HTML in
       switch reader {
       case .everybody: HTML("li", [:], "Everyone who can reach a process")
       case .visitors: HTML("li", [:], "All who can enter the directory")
-      case .owner(let path): HTML("li", [:], .name(path, program), ", the owner")
-      case .group(let path): HTML("li", [:], "All in ", .name(path, program))
-      case .principal(let path): HTML("li", [:], .name(path, program))
+      case .owner(let path): HTML("li", [:], .name(path), ", the owner")
+      case .group(let path): HTML("li", [:], "All in ", .name(path))
+      case .principal(let path): HTML("li", [:], .name(path))
       case .nonMembers("/"): HTML("li", [:], "Anonymous callers")
-      case .nonMembers(let path): HTML("li", [:], "All outside ", .name(path, program))
+      case .nonMembers(let path): HTML("li", [:], "All outside ", .name(path))
       }
     }
-    let keys = self.info.readcaps.map { HTML("li", [:], .name($0, program), ", with a key of its own") }
+    let keys = self.info.readcaps.map { HTML("li", [:], .name($0), ", with a key of its own") }
     let note =
       "People with the key of a directory above can also read it. All others must be able to enter the directory."
     return HTML(
@@ -100,14 +98,13 @@ struct FilePage: Sendable {
   }
 
   private var accessForms: HTML {
-    let program = self.site.program
     // Show both buttons if only some callers can read the file, such as everyone with a credential.
     let open = HTML.form("open", [self.path], .button("Let everyone read"))
     let close = HTML.form("close", [self.path], .button("Stop sharing with everyone"))
     let entries = self.info.access.map { entry in
       let letters = [(4, "r"), (2, "w"), (1, "x")].map { entry.permission & $0.0 != 0 ? $0.1 : "-" }.joined()
       return HTML(
-        "li", [:], .text("\(letters) "), .name(entry.path, program), .text(entry.isGroup ? " and all below " : " "),
+        "li", [:], .text("\(letters) "), .name(entry.path), .text(entry.isGroup ? " and all below " : " "),
         .form(
           "revoke", [self.path], HTML("input", ["type": "hidden", "name": "principal", "value": entry.path]),
           entry.isGroup ? HTML("input", ["type": "hidden", "name": "group", "value": "1"]) : .none, .button("Revoke")))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -104,7 +105,7 @@ struct FilesSite: Sendable {
     let name = places.count == 1 ? places[0].name ?? "domain" : places[0].parent?.name ?? "files"
     var response = Response(
       status: .ok, headers: [.contentType: "application/x-tar"],
-      body: Archive(client: self.site.client, program: self.site.program, paths: places).response(slot))
+      body: Archive(client: self.site.client, paths: places).response(slot))
     response.headers[.contentDisposition] = Self.contentDisposition("attachment", name + ".tar")
     return response
   }
@@ -131,7 +132,7 @@ struct FilesSite: Sendable {
       } catch {
         let status: HTTPResponse.Status =
           (error as? BlocktreeError)?.reason == .alreadyExists ? .preconditionFailed : HTTPResponse.Status(error)
-        return .plain(status, self.site.program.sentence(for: error, about: path.text, isNew: true))
+        return .plain(status, ErrorText.sentence(for: error, about: path.text, isNew: true))
       }
     }
   }

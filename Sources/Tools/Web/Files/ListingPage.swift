@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -32,11 +33,11 @@ struct ListingPage: Sendable {
       self.info.isStale
       ? "This may be out of date, as the processes of the directory above cannot be reached." : nil
     return self.site.page(
-      request, self.path.name ?? "Files", Breadcrumbs(self.path).html(self.site.program),
-      JobList(jobs: self.site.jobs.all, returnPath: self.path).html(self.site.program),
+      request, self.path.name ?? "Files", Breadcrumbs(self.path).html(),
+      JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
       .all([note, stale].compactMap(\.self).map(self.site.notice)),
       self.toolbar, await self.spaceLimit, HTML("ul", ["id": "uploads", "aria-live": "polite"]),
-      HTML("div", ["id": "listing", "data-changes": "/changes" + self.path.encoded], table.html(self.site.program)))
+      HTML("div", ["id": "listing", "data-changes": "/changes" + self.path.encoded], table.html()))
   }
 
   /// The limit on space with the least free space, if there are limits.
@@ -45,7 +46,6 @@ struct ListingPage: Sendable {
       let status = try? await self.site.client.statFilesystem(self.path.text)
       let limits = status?.limits.filter { !$0.isCounting } ?? []
       guard let limit = limits.min(by: { $0.availableByteCount < $1.availableByteCount }) else { return .none }
-      let program = self.site.program
       let scope =
         switch limit.scope {
         case .directory(let path): "in \(path)"
@@ -54,8 +54,8 @@ struct ListingPage: Sendable {
       return HTML(
         "p", ["class": "hint", "id": "space"],
         .text(
-          program.escapingInvisibles(
-            "\(program.size(limit.usedByteCount))B of \(program.size(limit.byteCountMax))B used \(scope)")))
+          Terminal.escaped(
+            "\(Format.size(limit.usedByteCount))B of \(Format.size(limit.byteCountMax))B used \(scope)")))
     }
   }
 
@@ -92,7 +92,7 @@ struct Breadcrumbs: Sendable {
 
   init(_ path: WebPath) { self.path = path }
 
-  func html(_ program: any CommandLineFunctions) -> HTML {
+  func html() -> HTML {
     var parts = [
       self.path.names.isEmpty
         ? HTML("span", ["aria-current": "page"], "Files") : HTML("a", ["href": "/files/"], "Files")
@@ -100,7 +100,7 @@ struct Breadcrumbs: Sendable {
     for (index, name) in self.path.names.enumerated() {
       let place = WebPath(names: Array(self.path.names[...index]), meansDirectory: true)
       let isLast = index == self.path.names.count - 1
-      let text = HTML.name(name, program)
+      let text = HTML.name(name)
       parts.append(HTML("span", ["class": "slash"], "/"))
       parts.append(
         isLast ? HTML("span", ["aria-current": "page"], text) : HTML("a", ["href": "/files" + place.encoded], text))
@@ -149,7 +149,7 @@ package struct FileTable: Sendable {
     return one.key != other.key ? one.key < other.key : left.name.utf8.lexicographicallyPrecedes(right.name.utf8)
   }
 
-  package func html(_ program: any CommandLineFunctions) -> HTML {
+  package func html() -> HTML {
     if self.entries.isEmpty { return HTML("p", ["class": "empty"], "This directory is empty.") }
     let heads = [(Order.name, "Name"), (.size, "Size"), (.time, "Changed")].map { order, title in
       let direction = order == .name ? "ascending" : "descending"
@@ -168,7 +168,7 @@ package struct FileTable: Sendable {
       HTML(
         "thead", [:],
         HTML("tr", [:], choose, .all(heads), HTML("th", ["scope": "col"], "Who may read"), HTML("th", [:]))),
-      HTML("tbody", [:], .all(self.entries.map { self.row($0, program) })))
+      HTML("tbody", [:], .all(self.entries.map { self.row($0) })))
     let remove = HTML("button", ["type": "submit", "formmethod": "post", "formaction": "/do/remove"], "Remove…")
     let actions = HTML(
       "div", ["class": "actions"], HTML("button", ["type": "submit"], "Download"), self.isReadOnly ? .none : remove,
@@ -177,10 +177,10 @@ package struct FileTable: Sendable {
     return HTML("form", ["method": "post", "action": "/archive", "id": "chosen"], table, actions)
   }
 
-  private func row(_ entry: DirectoryEntry, _ program: any CommandLineFunctions) -> HTML {
+  private func row(_ entry: DirectoryEntry) -> HTML {
     let isDirectory = entry.type == .directory
     let place = self.directory.appending(entry.name, meansDirectory: isDirectory)
-    let shown = program.escapingInvisibles(entry.name)
+    let shown = Terminal.escaped(entry.name)
     let box = HTML(
       "input", ["type": "checkbox", "name": "place", "value": place.encoded, "aria-label": "Choose \(shown)"])
     let kind =
@@ -190,7 +190,7 @@ package struct FileTable: Sendable {
       case .credential: "credential"
       default: MediaType.pictureType(entry.name) == nil ? "file" : "picture"
       }
-    let name = HTML("a", ["href": "/files" + place.encoded, "class": "name \(kind)"], .name(entry.name, program))
+    let name = HTML("a", ["href": "/files" + place.encoded, "class": "name \(kind)"], .name(entry.name))
     let about = HTML("a", ["href": "/files\(place.encoded)?about", "aria-label": "Details of \(shown)"], "Details")
     guard let info = entry.info else {
       let what = entry.isDamaged ? "damaged" : "no permission"
@@ -201,10 +201,10 @@ package struct FileTable: Sendable {
     }
     return HTML(
       "tr", [:], HTML("td", [:], box), HTML("td", [:], name),
-      HTML("td", ["class": "number"], isDirectory ? .none : .text(program.size(info.size))),
-      HTML("td", [:], .time(info.modified, program)),
+      HTML("td", ["class": "number"], isDirectory ? .none : .text(Format.size(info.size))),
+      HTML("td", [:], .time(info.modified)),
       HTML(
-        "td", [:], .text(program.escapingInvisibles(ReadAccessSummary(info, isReached: self.isEnterableByAll).text))),
+        "td", [:], .text(Terminal.escaped(ReadAccessSummary(info, isReached: self.isEnterableByAll).text))),
       HTML("td", [:], about))
   }
 }
@@ -215,21 +215,21 @@ struct JobList: Sendable {
   /// The current page, to which the form returns after dismissing a job.
   let returnPath: WebPath
 
-  func html(_ program: any CommandLineFunctions) -> HTML {
+  func html() -> HTML {
     let isRunning = self.jobs.contains { $0.state == .running }
     let rows = self.jobs.map { job in
       let state: HTML =
         switch job.state {
         case .running: .all(HTML("progress", [:]), .text(" \(job.progress.count) done"))
         case .done: "done"
-        case .doneWithNotes(let notes): .text(program.escapingInvisibles((["done"] + notes).joined(separator: ". ")))
-        case .failed(let sentence): HTML("span", ["class": "failed"], .text(program.escapingInvisibles(sentence)))
+        case .doneWithNotes(let notes): .text(Terminal.escaped((["done"] + notes).joined(separator: ". ")))
+        case .failed(let sentence): HTML("span", ["class": "failed"], .text(Terminal.escaped(sentence)))
         }
       let forget = HTML.form(
         "forget", [self.returnPath], HTML("input", ["type": "hidden", "name": "job", "value": "\(job.id)"]),
         .button("Dismiss"))
       return HTML(
-        "li", [:], .text(program.escapingInvisibles(job.title) + ": "), state, job.state == .running ? .none : forget)
+        "li", [:], .text(Terminal.escaped(job.title) + ": "), state, job.state == .running ? .none : forget)
     }
     // While a job runs, the script updates this element.
     return HTML(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -15,9 +16,9 @@ struct RemovedFilesPage: Sendable {
     let kept = try? await self.site.client.removedFileRetentionSeconds(of: self.path)
     let table = RemovedFilesTable(directory: self.path, entries: entries, isReadOnly: self.site.isReadOnly)
     return self.site.page(
-      request, "Removed from \(self.path.name ?? "/")", Breadcrumbs(self.path).html(self.site.program),
+      request, "Removed from \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Removed from here"), table.html(self.site.program),
+      HTML("h2", [:], "Removed from here"), table.html(),
       self.site.isReadOnly ? .none : .form("undo-removal", [self.path], .button("Undo the last removal here or below")),
       HTML("p", [:], .text(RetentionTime.sentence(kept))), self.site.isReadOnly ? .none : self.retentionForm(kept))
   }
@@ -65,18 +66,18 @@ package struct RemovedFilesTable: Sendable {
     self.entries = Array(items.sorted { $0.1.removed > $1.1.removed }.prefix(Self.entryCountMax))
   }
 
-  package func html(_ program: any CommandLineFunctions) -> HTML {
+  package func html() -> HTML {
     if self.entries.isEmpty { return HTML("p", ["class": "empty"], "There are no removed files to restore.") }
     let heads = ["Name", "Size", "Removed", "Kept until", ""].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     let rows = self.entries.map { entry, item in
-      let size = entry.type == .directory ? "" : entry.info.map { program.size($0.size) } ?? ""
+      let size = entry.type == .directory ? "" : entry.info.map { Format.size($0.size) } ?? ""
       let kind: HTML = item.kind == .version ? " (former version)" : .none
       return HTML(
-        "tr", [:], HTML("td", [:], .name(item.originalName, program), kind),
+        "tr", [:], HTML("td", [:], .name(item.originalName), kind),
         HTML("td", ["class": "number"], .text(size)),
-        HTML("td", [:], .time(item.removed, program)), HTML("td", [:], .time(item.keptUntil, program)),
+        HTML("td", [:], .time(item.removed)), HTML("td", [:], .time(item.keptUntil)),
         HTML("td", [:], self.isReadOnly ? .none : self.restoreForm(item)))
     }
     let table = HTML(

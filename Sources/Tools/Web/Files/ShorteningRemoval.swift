@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 
 /// Moves a file to the trash, under a shorter name if its own is too long. File managers cannot skip the trash.
@@ -10,14 +11,14 @@ struct ShorteningRemoval: Sendable {
   private static let startByteCountMax: Int = 180
   private static let endByteCountMax: Int = 24
 
-  func discard(_ path: WebPath, _ kind: RemovalKind, withContents: Bool) async throws {
+  func discard(_ path: RemotePath, _ kind: RemovalKind, withContents: Bool) async throws {
     try await self.shorteningIfNecessary(path) { path, _ in
       try await self.client.discard(path.text, kind, withContents: withContents)
     }
   }
 
   /// Fails with `fileChanged` unless the file is still as described.
-  func discard(_ path: WebPath, ifStill info: FileInfo) async throws {
+  func discard(_ path: RemotePath, ifStill info: FileInfo) async throws {
     try await self.shorteningIfNecessary(path) { path, renamed in
       // The rename itself raises the version by one. After any other change, the old version makes the removal fail.
       let version = renamed?.version == info.version &+ 1 ? info.version &+ 1 : info.version
@@ -26,7 +27,7 @@ struct ShorteningRemoval: Sendable {
   }
 
   private func shorteningIfNecessary(
-    _ path: WebPath, _ remove: (WebPath, _ renamed: FileInfo?) async throws -> Void
+    _ path: RemotePath, _ remove: (RemotePath, _ renamed: FileInfo?) async throws -> Void
   ) async throws {
     do {
       try await remove(path, nil)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -17,9 +18,9 @@ struct VersionsPage: Sendable {
       "p", ["class": "hint"], "Other files had this name before; see ",
       HTML("a", ["href": "/files" + (file.parent ?? .root).encoded + "?removed"], "Removed files"), ".")
     return self.site.page(
-      request, "Former versions of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(self.site.program),
+      request, "Former versions of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Former versions"), table.html(self.site.program), found.others.isEmpty ? .none : others)
+      HTML("h2", [:], "Former versions"), table.html(), found.others.isEmpty ? .none : others)
   }
 }
 
@@ -35,18 +36,18 @@ package struct VersionsTable: Sendable {
     self.versions = entries.reversed().compactMap { entry in entry.trash.map { (entry, $0) } }
   }
 
-  package func html(_ program: any CommandLineFunctions) -> HTML {
+  package func html() -> HTML {
     if self.versions.isEmpty { return HTML("p", ["class": "empty"], "There are no former versions.") }
     let heads = ["Written", "Replaced", "Kept until", "Size", ""].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     let rows = self.versions.map { entry, item in
-      let size = entry.info.map { program.size($0.size) } ?? ""
-      let written = entry.info.map { HTML.time($0.modified, program) } ?? .none
+      let size = entry.info.map { Format.size($0.size) } ?? ""
+      let written = entry.info.map { HTML.time($0.modified) } ?? .none
       let changed: HTML = item.isChanged ? " (changed after it was replaced)" : .none
       return HTML(
-        "tr", [:], HTML("td", [:], written, changed), HTML("td", [:], .time(item.removed, program)),
-        HTML("td", [:], .time(item.keptUntil, program)), HTML("td", ["class": "number"], .text(size)),
+        "tr", [:], HTML("td", [:], written, changed), HTML("td", [:], .time(item.removed)),
+        HTML("td", [:], .time(item.keptUntil)), HTML("td", ["class": "number"], .text(size)),
         HTML("td", [:], self.isReadOnly ? .none : self.restoreForm(item)))
     }
     return .all(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 
 /// The common frame of all pages: head and navigation.
@@ -12,18 +13,18 @@ struct Page: Sendable {
 
   private static let navigationLinks = [("Files", "/files/"), ("Domain", "/domain"), ("People", "/people")]
 
-  func html(_ content: HTML, _ program: any CommandLineFunctions) -> HTML {
+  func html(_ content: HTML) -> HTML {
     let links = Self.navigationLinks.map { name, place in
       HTML(
         "a", ["href": place, "aria-current": self.path.hasPrefix(place) ? "page" : nil], .text(name))
     }
-    let user = HTML("span", ["class": "user"], .name(self.principalPath ?? "anonymous", program))
+    let user = HTML("span", ["class": "user"], .name(self.principalPath ?? "anonymous"))
     let navigation = HTML("nav", ["aria-label": "Parts"], .all(links), user)
     let head = HTML(
       "head", [:], HTML("meta", ["charset": "utf-8"]),
       HTML("meta", ["name": "viewport", "content": "width=device-width, initial-scale=1"]),
       HTML("meta", ["name": "color-scheme", "content": "light dark"]),
-      HTML("title", [:], .text("\(program.escapingInvisibles(self.title)) – Blocktree")),
+      HTML("title", [:], .text("\(Terminal.escaped(self.title)) – Blocktree")),
       HTML("link", ["rel": "icon", "href": Asset.siteIcon.urlPath]),
       HTML("link", ["rel": "stylesheet", "href": Asset.style.urlPath]),
       HTML("script", ["src": Asset.script.urlPath, "defer": ""]))
@@ -36,12 +37,12 @@ struct Page: Sendable {
 
 extension HTML {
   /// A name from the domain. Its text direction affects nothing around it, and invisible characters become visible.
-  static func name(_ name: String, _ program: any CommandLineFunctions) -> HTML {
-    HTML("bdi", [:], .text(program.escapingInvisibles(name)))
+  static func name(_ name: String) -> HTML {
+    HTML("bdi", [:], .text(Terminal.escaped(name)))
   }
 
-  static func time(_ time: Timestamp, _ program: any CommandLineFunctions) -> HTML {
-    HTML("time", ["datetime": time.description], .text(program.time(time)))
+  static func time(_ time: Timestamp) -> HTML {
+    HTML("time", ["datetime": time.description], .text(Format.time(time)))
   }
 
   /// A form that changes files. `action` names the change. `places` are sent with it, encoded as on the page.

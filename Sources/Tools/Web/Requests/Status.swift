@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 
@@ -11,7 +12,7 @@ extension HTTPResponse.Status {
         switch error {
         case is RequestContent.TooLong: .contentTooLarge
         case is RequestContent.Incomplete: .badRequest
-        case TrashError.hidden: .forbidden
+        case TrashError.hidden, is TreeRemoval.DelegatedDirectory: .forbidden
         default: .internalServerError
         }
       return

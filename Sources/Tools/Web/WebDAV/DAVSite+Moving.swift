@@ -49,9 +49,9 @@ extension DAVSite {
         try await self.client.makeDirectory(target.text, mode: 0o700)
         try await self.client.setAttributes(target.text, CopiedAttributes(info).changes)
       } else if isMove {
-        try await self.site.program.move(path.text, to: target.text, replaces: replaces, self.client)
+        try await self.site.trees.move(path.text, to: target.text, replaces: replaces)
       } else {
-        try await self.site.program.copy(path.text, to: target.text, replaces: replaces, self.client)
+        try await self.site.trees.copy(path.text, to: target.text, replaces: replaces)
       }
     }
     let former = self.takeFormerVersion(of: info, at: destination, present)
@@ -132,7 +132,7 @@ extension DAVSite {
         throw ReplacedNotTrashed(error, path) ?? error
       }
       do {
-        try await self.site.program.move(beside.text, to: moved.text, replaces: false, self.client)
+        try await self.site.trees.move(beside.text, to: moved.text, replaces: false)
       } catch {
         throw IncompleteMove(destinationPath: path.text, copyPath: beside.text)
       }
@@ -142,10 +142,7 @@ extension DAVSite {
 
   /// Removes a copy that is not needed, as far as possible.
   private func removeForGood(_ path: WebPath) async {
-    do throws(TreeRemoval.PathError) {
-      try await TreeRemoval(client: self.client, progress: Jobs.Progress(), isPermanent: true).run(path)
-    } catch {
-      // The original error is more useful to the client.
-    }
+    // The original error is more useful to the client.
+    _ = await self.site.trees.remove(path, isPermanent: true)
   }
 }

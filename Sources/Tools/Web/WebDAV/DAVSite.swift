@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -87,8 +88,8 @@ struct DAVSite: Sendable {
       return .plain(.badRequest, "The body is not valid XML for this request.")
     } catch {
       return .plain(
-        HTTPResponse.Status(self.site.program.cause(of: error)),
-        self.site.program.sentence(for: error, about: path.text, isNew: false))
+        HTTPResponse.Status(PathFailure.cause(of: error)),
+        ErrorText.sentence(for: error, about: path.text, isNew: false))
     }
   }
 
@@ -207,13 +208,9 @@ struct DAVSite: Sendable {
     if condition != .none, info.type == .file {
       guard condition.holds(for: info) else { throw Refusal(.preconditionFailed) }
       // Check the version once more in the removal itself.
-      try await ShorteningRemoval(client: self.client).discard(path, ifStill: info)
-    } else {
-      do throws(TreeRemoval.PathError) {
-        try await TreeRemoval(client: self.client, progress: Jobs.Progress()).run(path)
-      } catch {
-        return self.partialRemovalResponse(error, of: path)
-      }
+      try await ShorteningRemoval(client: self.client).discard(RemotePath(text: path.text), ifStill: info)
+    } else if let failure = await self.site.trees.remove(path, isPermanent: false) {
+      return self.partialRemovalResponse(failure, of: path)
     }
     self.site.locks.removeLocks(atOrBelow: path)
     self.site.formerFiles.add(info, at: path)
@@ -221,9 +218,9 @@ struct DAVSite: Sendable {
   }
 
   /// The response for a tree that was removed only in part, with the reason.
-  func partialRemovalResponse(_ failure: TreeRemoval.PathError, of path: WebPath) -> Response {
-    let status = failure.error is TreeRemoval.DelegatedDirectoryError ? .forbidden : HTTPResponse.Status(failure.error)
-    let sentence = FileActions.sentence(failure, self.site.program)
+  func partialRemovalResponse(_ failure: PathFailure, of path: WebPath) -> Response {
+    let status = HTTPResponse.Status(failure.error)
+    let sentence = ErrorText.sentence(for: failure)
     guard let place = WebPath(tree: failure.path), place != path else { return .plain(status, sentence) }
     return .multiStatus([
       """

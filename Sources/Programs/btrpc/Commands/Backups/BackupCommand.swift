@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import BlocktreeSchema

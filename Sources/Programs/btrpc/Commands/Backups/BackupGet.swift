@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 internal import BlocktreeClient
 
@@ -80,7 +81,9 @@ package struct BackupGet: AsyncParsableCommand {
     let pairs = try await DownloadCopy.pairs(sources, to: destination) { path in
       try await withErrorPath(path.text) { try await source.stat(path.text, followsLink: true).type == .directory }
     }
-    let results = CopyResults { file in tree.usedBackups.first { $0.generation == file.generation }?.id }
+    let results = CopyResults(note: CommandOutput.printNote) { file in
+      tree.usedBackups.first { $0.generation == file.generation }?.id
+    }
     let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: nil, isQuiet: self.quiet)
     try await Interruption.removingIncompleteFiles {
       defer { progress.finish() }
@@ -90,9 +93,9 @@ package struct BackupGet: AsyncParsableCommand {
       try await copy.run(pairs)
     }
     if self.options.json {
-      try results.printJSON()
-    } else if !self.quiet, results.fileCount > 0 {
-      let count = results.fileCount
+      try JSONOutput.print(results.files)
+    } else if !self.quiet, results.files.count > 0 {
+      let count = results.files.count
       let times = tree.usedBackups.map { "\($0.id), made \(Format.time($0.time, seconds: true))" }
       try CommandOutput.printLine(
         Terminal.escaped("copied \(count == 1 ? "1 file" : "\(count) files") from \(times.joined(separator: "; "))"))

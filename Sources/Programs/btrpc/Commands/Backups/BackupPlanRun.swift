@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
+internal import Trees
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import FoundationEssentials
@@ -103,7 +105,7 @@ extension BackupStore {
         problem = "\(id): \(BackupFault.sentence(of: error))"
       } catch  where !(error is CancellationError) {
         // Report the damage that the check has found even if the trial fails.
-        problem = "\(id) was not restored: \(ErrorText.line(for: error).trimmingPrefix("btrpc: "))"
+        problem = "\(id) was not restored: \(ErrorText.sentence(for: error))"
       }
     }
     if !damage.backups.isEmpty {

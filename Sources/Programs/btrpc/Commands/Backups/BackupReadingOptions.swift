@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trust
@@ -116,19 +117,5 @@ struct BackupReadingOptions: ParsableArguments {
 
   func tree(_ keys: BackupReaderKeys, _ choice: BackupChoice) -> BackupTree {
     BackupTree(keys, choice, identified: Dictionary(self.directory.map { ($0.path, $0.file) }) { _, last in last })
-  }
-}
-
-extension RemotePath {
-  /// The path for reading a backup of a domain.
-  func treePath(inBackupOf domain: String) throws -> TreePath {
-    do throws(PathError) {
-      if self.text.utf8.first == UInt8(ascii: "/") { return try TreePath(parsing: self.text) }
-      let place = try DomainPath(parsing: self.text)
-      if place.domain.description == domain { return place.path }
-    } catch {
-      throw CommandFailure("\(self.text): this is not a valid path: \(ErrorText.pathRuleText(error.rawValue))")
-    }
-    throw CommandFailure("\(self.text): this path is in another domain than the backup")
   }
 }

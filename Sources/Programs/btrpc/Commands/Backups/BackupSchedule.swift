@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import BlocktreeSchema
@@ -212,9 +214,9 @@ package struct ScheduledBackupRun: ClientCommand {
         continue
       } catch {
         if error is CancellationError || error is PipeClosed { throw error }
-        let line = ErrorText.line(for: error)
-        CommandOutput.printError(Terminal.escaped("btrpc: \(plan.target): ") + line.dropFirst("btrpc: ".count))
-        memory.problem = String(line.dropFirst("btrpc: ".count))
+        let line = ErrorText.sentence(for: error)
+        CommandOutput.printError(Terminal.escaped("btrpc: \(plan.target): ") + line)
+        memory.problem = line
         hasFailed = true
       }
       let seen = memory

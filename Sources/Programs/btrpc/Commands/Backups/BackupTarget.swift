@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Foundation
@@ -43,19 +44,6 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
     case .directory(let path, nil): Self.scheme + path
     case .directory(let path, let domain?): Self.scheme + domain + RemotePath.escapingPercentSigns(path)
     }
-  }
-
-  /// Converts a stored text form to the present one. Earlier releases did not encode percent signs, so each one that
-  /// is not followed by `25` stands for itself.
-  static func upgradedText(_ text: String) -> String {
-    guard text.utf8.starts(with: Self.scheme.utf8), !text.utf8.starts(with: "\(Self.scheme)/".utf8) else { return text }
-    var rest = Array(text.utf8)[...]
-    var bytes: [UInt8] = []
-    while let byte = rest.popFirst() {
-      bytes.append(byte)
-      if byte == UInt8(ascii: "%"), !rest.starts(with: "25".utf8) { bytes += "25".utf8 }
-    }
-    return String(decoding: bytes, as: UTF8.self)
   }
 
   /// Opens the location and passes it to `body`.

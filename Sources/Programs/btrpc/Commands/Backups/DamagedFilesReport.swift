@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
+internal import Trees
 internal import BlocktreeClient
 
 /// Tells the user which files lack data in a backup, because no process had that data any more.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import BlocktreeSchema
@@ -123,7 +124,7 @@ package struct RecoveryTable {
       case .success(let own):
         (row.incarnation, row.lastLogTerm, row.lastLogIndex) = (own.incarnation, own.lastLogTerm, own.lastLogIndex)
         if !own.storeFailure.isEmpty { row.problem = "its store has failed: \(own.storeFailure)" }
-      case .failure(let error): row.problem = ClusterReport.Member.sentence(for: error)
+      case .failure(let error): row.problem = ErrorText.missingStatusText(for: error)
       }
       return row
     }

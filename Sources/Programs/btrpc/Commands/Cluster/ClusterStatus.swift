@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import BlocktreeSchema
@@ -223,7 +225,7 @@ extension ClusterReport.Member {
     }
     switch member.own {
     case .success(let own): self.update(own)
-    case .failure(let error): self.problem = Self.sentence(for: error)
+    case .failure(let error): self.problem = ErrorText.missingStatusText(for: error)
     }
   }
 
@@ -259,15 +261,6 @@ extension ClusterReport.Member {
       self.problem = "its store has failed: \(own.storeFailure)"
     } else if !own.isWritable {
       self.problem = "it cannot write at present; its disk may be full or hang"
-    }
-  }
-
-  /// Why a member did not report its state.
-  static func sentence(for error: BlocktreeError) -> String {
-    switch error.code {
-    case .deadlineExceeded: "it does not answer"
-    case .unimplemented: "it has no store yet, or is older than this program"
-    default: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     }
   }
 

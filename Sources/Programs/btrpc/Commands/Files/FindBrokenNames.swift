@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 private import Synchronization
@@ -236,7 +237,7 @@ private final class TreeCheck: Sendable {
         case "content": "its content"
         default: nil
         }
-    default: finding.detail = String(ErrorText.line(for: error).dropFirst("btrpc: ".count))
+    default: finding.detail = ErrorText.sentence(for: error)
     }
     try self.report.add(finding)
   }

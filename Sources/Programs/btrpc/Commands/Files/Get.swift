@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -85,7 +86,7 @@ package struct Get: ClientCommand {
       guard self.recursive else { return false }
       return try await withErrorPath(source.text) { try await client.stat(source.text).type == .directory }
     }
-    let results = CopyResults()
+    let results = CopyResults(note: CommandOutput.printNote)
     try await Interruption.removingIncompleteFiles {
       if self.decryptsLocally {
         try await self.copyDecryptingLocally(pairs, results, client)
@@ -93,7 +94,7 @@ package struct Get: ClientCommand {
         try await self.copyAll(pairs, results, client)
       }
     }
-    if self.options.json { try results.printJSON() }
+    if self.options.json { try JSONOutput.print(results.files) }
     if results.hasFailed { throw ExitCode.failure }
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -65,9 +66,11 @@ package struct Mv: ClientCommand {
       guard !written.contains(Array(path.pathInDomain.utf8)) else {
         throw CommandFailure("\(source): this was not moved, as it would overwrite \(path), which was just written")
       }
-      let info = try await client.move(
-        source, to: path, replaces: !self.noClobber, acceptsReaders: self.acceptsMoreReaders,
-        isVerbose: self.printsCopiedFiles)
+      let (info, isCopy) = try await withErrorPath("\(source) to \(path)") {
+        try await CrossClusterMove(client: client, replaces: !self.noClobber, note: CommandOutput.printNote)
+          .run(source, to: path, acceptsReaders: self.acceptsMoreReaders)
+      }
+      if isCopy, self.printsCopiedFiles { CommandOutput.printNote("copied \(source) to \(path), and removed it") }
       written.insert(Array(path.pathInDomain.utf8))
       if self.options.json { try array.append(FileJSON(path: path.text, info: info)) }
     }
@@ -76,34 +79,6 @@ package struct Mv: ClientCommand {
 }
 
 extension Client {
-  /// Moves a file or directory by a rename, or by a copy if necessary.
-  ///
-  /// - Parameter acceptsReaders: whether more people may get access through the key of a directory above the new path.
-  func move(
-    _ source: RemotePath, to path: RemotePath, replaces: Bool, acceptsReaders: Bool, isVerbose: Bool
-  ) async throws -> FileInfo {
-    do {
-      return try await self.rename(source.text, to: path.text, replaces: replaces, acceptsReaders: acceptsReaders)
-    } catch let error as BlocktreeError
-      where error.reason == .crossGeneration || error.reason == .moreReaders && acceptsReaders
-    {
-      if !acceptsReaders {
-        try await withErrorPath("\(source) to \(path)") { try await self.requireNoMoreReaders(from: source, to: path) }
-      }
-      // The rename would lead to another cluster, or give the file more readers. Copy the file instead: a caller who
-      // can read a file may also copy it.
-      let info = try await CrossClusterMove(client: self, replaces: replaces).run(source, to: path)
-      if isVerbose {
-        CommandOutput.flushQuietly()
-        CommandOutput.printError(
-          Terminal.escaped("btrpc: copied \(source) to \(path), and removed it"))
-      }
-      return info
-    } catch let error as BlocktreeError {
-      throw PathFailure(path: "\(source) to \(path)", error: error)
-    }
-  }
-
   /// Whether the destination is an existing directory. Files are then copied or moved into it.
   ///
   /// - Parameter required: whether to throw if it is not.

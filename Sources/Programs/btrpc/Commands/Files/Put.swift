@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -64,7 +65,7 @@ package struct Put: ClientCommand {
   package func run(_ client: Client) async throws {
     guard let destination = self.paths.last.flatMap({ RemotePath(argument: $0) }) else { return }
     let sources = Array(self.paths.dropLast())
-    let results = CopyResults()
+    let results = CopyResults(note: CommandOutput.printNote)
     if sources == ["-"] {
       let mode = self.standardInputFileMode?.applied(to: 0o644, isDirectory: false) ?? 0o644
       let progress = Progress("standard input", total: nil, isQuiet: self.quiet)
@@ -88,9 +89,9 @@ package struct Put: ClientCommand {
           }
           return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
         })
-      results.printUncopiedProperties()
+      results.reportUncopiedProperties()
     }
-    if self.options.json { try results.printJSON() }
+    if self.options.json { try JSONOutput.print(results.files) }
     if results.hasFailed { throw ExitCode.failure }
   }
 

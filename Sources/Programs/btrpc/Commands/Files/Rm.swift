@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -66,7 +67,7 @@ package struct Rm: ClientCommand {
     let removal = FileRemoval(
       client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose)
     try await self.forEach(self.paths) { path in
-      let outcome: FileRemoval.Outcome
+      let outcome: TreeRemoval.Outcome
       do {
         outcome = try await removal.remove(
           path, directories: self.recursive ? .all : self.removesEmptyDirectories ? .empty : .none)
@@ -77,7 +78,7 @@ package struct Rm: ClientCommand {
       switch outcome {
       case .incomplete: isAllRemoved = false
       case .removed(let item):
-        if self.permanent, item != nil { CommandOutput.printNote("\(path): \(FileRemoval.keptDirectoryText)") }
+        if self.permanent, item != nil { CommandOutput.printNote("\(path): \(TreeRemoval.keptDirectoryText)") }
         if self.permanent, item == nil { deleted.append(path) }
         if self.options.json {
           try array.append(Removed(path: path.text, keptUntil: item?.keptUntil.description))

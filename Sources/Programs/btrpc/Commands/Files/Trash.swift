@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -61,7 +62,6 @@ package struct SetTrashRetention: ClientCommand {
 package struct TrashRetention: Hashable, Sendable {
   package let rule: TrashRule
 
-  private static let units: [Character: UInt32] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
   private static let secondsMax: UInt32 = 3_650 * 86_400
 
   package static func parse(_ text: String) throws -> TrashRetention {
@@ -70,7 +70,8 @@ package struct TrashRetention: Hashable, Sendable {
     case "above": return TrashRetention(rule: .asAbove)
     default: break
     }
-    guard let unit = text.last.flatMap({ Self.units[$0] }), text.first != "+", let number = UInt32(text.dropLast()),
+    guard let unit = text.last.flatMap({ TrashText.units[$0] }), text.first != "+",
+      let number = UInt32(text.dropLast()),
       number > 0, case let (seconds, hasOverflown) = number.multipliedReportingOverflow(by: unit), !hasOverflown,
       seconds <= Self.secondsMax
     else {
@@ -79,11 +80,4 @@ package struct TrashRetention: Hashable, Sendable {
     return TrashRetention(rule: .kept(seconds: seconds))
   }
 
-  /// Such as `30d`. Uses the largest unit of which the time is a whole multiple.
-  package static func text(_ seconds: UInt32) -> String {
-    for (unit, length) in Self.units.sorted(by: { $0.value > $1.value }) where seconds % length == 0 {
-      return "\(seconds / length)\(unit)"
-    }
-    return "\(seconds)s"
-  }
 }

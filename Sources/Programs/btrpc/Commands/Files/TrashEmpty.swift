@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import Trust
@@ -73,7 +74,7 @@ package struct TrashEmpty: ClientCommand {
     let removal = FileRemoval(client: client, options: self.options, isPermanent: true, isVerbose: false)
     do {
       switch try await removal.remove(RemotePath(file.currentPath), directories: .all) {
-      case .removed(let item): return item.map { _ in FileRemoval.keptDirectoryText }
+      case .removed(let item): return item.map { _ in TreeRemoval.keptDirectoryText }
       case .incomplete: return "parts of this stay in the trash"
       }
     } catch let failure as PathFailure {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -61,7 +62,8 @@ package struct TrashRestore: ClientCommand {
     var (intoDirectory, isComplete) = (false, true)
     if let to { intoDirectory = try await client.isDirectory(to, required: self.originalPaths.count > 1) }
     let restorer = TrashRestorer(
-      client, copier: CrossClusterRestore(client: client), acceptsReaders: self.acceptsMoreReaders)
+      client, copier: CrossClusterRestore(client: client, note: CommandOutput.printNote),
+      acceptsReaders: self.acceptsMoreReaders)
     let since = self.since.map { Timestamp(seconds: Timestamp.now.seconds - Int64($0), fraction: 0) }
     try await self.forEach(self.originalPaths) { path in
       var target = self.to ?? path

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 
@@ -83,7 +84,7 @@ package struct TreeCommand: ClientCommand {
     do {
       entries = try await self.entries(path, client)
     } catch let error as BlocktreeError where level > 1 && error.code != .unavailable {
-      return try CommandOutput.printLine("\(prefix)└── [\(ErrorText.line(for: error).dropFirst("btrpc: ".count))]")
+      return try CommandOutput.printLine("\(prefix)└── [\(ErrorText.sentence(for: error))]")
     } catch {
       throw PathFailure(path: path.text, error: error)
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import Trust
@@ -146,7 +147,8 @@ package struct Versions: ClientCommand {
 
   private func restoreVersion(_ version: TrashedFile, _ client: Client) async throws {
     let restorer = TrashRestorer(
-      client, copier: CrossClusterRestore(client: client), acceptsReaders: self.acceptsMoreReaders)
+      client, copier: CrossClusterRestore(client: client, note: CommandOutput.printNote),
+      acceptsReaders: self.acceptsMoreReaders)
     let subject = "\(self.file), version \(version.id)"
     var target = self.file.inSameForm(version.originalPath)
     let report: RestoreReport

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Trees
 internal import BlocktreeClient
 internal import FUSE
 internal import FoundationEssentials

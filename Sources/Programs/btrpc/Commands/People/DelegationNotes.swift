@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 
 /// Says how the limits on space and the trash of a directory change when it gets a process.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
 internal import Trust
@@ -48,7 +49,7 @@ struct CredentialRemoval {
     try await withErrorPath(path.text) {
       let info = try await self.client.stat(path.text, followsLink: false)
       guard info.type == .credential,
-        try await CredentialListing(self.client, self.kind).isMatchingCredential(info.id, at: path)
+        try await self.client.principalKind(of: info.id, at: path) == self.kind
       else {
         throw CommandFailure(
           "\(path): this is not the credential of a \(self.kind.rawValue); see 'btrpc \(self.kind.rawValue) list'")

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 package import ArgumentParser
 internal import BlocktreeClient
 internal import Foundation
@@ -70,9 +71,9 @@ package struct WebCommand: AsyncParsableCommand {
     try await withClient(profile, configuration: configuration) { client in
       // Test the connection first, so that the user learns at once if no process can be reached.
       try await withErrorPath(start.text) { _ = try await client.stat(start.text) }
-      let program = WebBackend(options: self.options)
       let server = WebServer(
-        client, program, port: Int(self.port), password: password, isReadOnly: self.readOnly)
+        client, profileDirectory: self.options.profileDirectory, port: Int(self.port), password: password,
+        isReadOnly: self.readOnly, note: CommandOutput.printNote)
       try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask {
           do {

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Administration
+internal import ArgumentParser
+
+/// The command-line options for `BackupRetention`.
+struct RetentionOptions: ParsableArguments {
+  @Option(help: ArgumentHelp("Keep this many of the latest backups.", valueName: "n"))
+  var keepLast: Int?
+  @Option(help: ArgumentHelp("Keep the last backup of each hour, for this many hours.", valueName: "n"))
+  var keepHourly: Int?
+  @Option(help: ArgumentHelp("Keep the last backup of each day, for this many days.", valueName: "n"))
+  var keepDaily: Int?
+  @Option(help: ArgumentHelp("Keep the last backup of each week, for this many weeks.", valueName: "n"))
+  var keepWeekly: Int?
+  @Option(help: ArgumentHelp("Keep the last backup of each month, for this many months.", valueName: "n"))
+  var keepMonthly: Int?
+  @Option(help: ArgumentHelp("Keep the last backup of each year, for this many years.", valueName: "n"))
+  var keepYearly: Int?
+
+  private static let countMax = 100_000
+
+  func validate() throws {
+    let all = [
+      self.keepLast, self.keepHourly, self.keepDaily, self.keepWeekly, self.keepMonthly, self.keepYearly,
+    ]
+    guard all.allSatisfy({ (0...Self.countMax).contains($0 ?? 0) }) else {
+      throw ValidationError("Keep 0 to \(Self.countMax).")
+    }
+  }
+
+  /// Nil if none of the options was given.
+  var retention: BackupRetention? {
+    let periods: [(BackupPeriod, Int?)] = [
+      (.hour, self.keepHourly), (.day, self.keepDaily), (.week, self.keepWeekly), (.month, self.keepMonthly),
+      (.year, self.keepYearly),
+    ]
+    guard self.keepLast != nil || periods.contains(where: { $0.1 != nil }) else { return nil }
+    var retention = BackupRetention(last: self.keepLast ?? 0)
+    for (period, count) in periods { retention.periods[period] = count }
+    return retention
+  }
+}
+
+extension BackupPeriod: ExpressibleByArgument {}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+internal import BlocktreeClient
+private import Glibc
+private import Synchronization
+
+/// The reader of standard output has closed it. No error can be printed there.
+struct PipeClosed: Error {}
+
+/// This process's standard output and standard error.
+enum CommandOutput {
+  /// Prints a line. Control characters are escaped on a terminal. Other programs get names with their original bytes.
+  static func printLine(_ text: String) throws {
+    if Terminal.isOutputTerminal { return try self.write(Terminal.escaped(text) + "\n") }
+    try self.write(LocalNameEncoding.bytes(text) + [UInt8(ascii: "\n")])
+  }
+
+  /// Prints text unchanged.
+  static func write(_ text: String) throws {
+    try self.write(Array(text.utf8))
+  }
+
+  static func write(_ bytes: [UInt8]) throws {
+    let isFull = self.buffer.withLock { buffer in
+      buffer.append(contentsOf: bytes)
+      return buffer.count >= 64 << 10
+    }
+    if isFull { try self.flush() }
+  }
+
+  /// Writes the buffered output. Call it before other code writes to the same descriptor, and at the end.
+  static func flush() throws {
+    let bytes = self.buffer.withLock { buffer in
+      defer { buffer.removeAll(keepingCapacity: true) }
+      return buffer
+    }
+    var rest = bytes[...]
+    while !rest.isEmpty {
+      let count = rest.withUnsafeBytes { Glibc.write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+      if count < 0 && errno == EINTR { continue }
+      if count < 0 && errno == EPIPE { throw PipeClosed() }
+      guard count > 0 else { throw CommandFailure("standard output: \(String(cString: strerror(errno)))") }
+      rest.removeFirst(count)
+    }
+  }
+
+  static func flushQuietly() { try? self.flush() }
+
+  private static let buffer = Mutex<[UInt8]>([])
+
+  /// Prints a line on standard error.
+  static func printError(_ line: String) {
+    self.writeError(line + "\n")
+  }
+
+  static func writeError(_ text: String) {
+    let bytes = Array(text.utf8)
+    // A failure cannot be reported anywhere.
+    _ = Glibc.write(STDERR_FILENO, bytes, bytes.count)
+  }
+}
+
+/// The properties of this process's terminals.
+extension Terminal {
+  static var isOutputTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
+  static var isErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
+
+  /// The width in columns of the terminal on standard error.
+  static var width: Int {
+    var size = winsize()
+    guard ioctl(STDERR_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0 else { return 80 }
+    return Int(size.ws_col)
+  }
+
+}

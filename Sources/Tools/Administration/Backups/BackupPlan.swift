@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+package import BlocktreeClient
+internal import FoundationEssentials
+internal import Trust
+
+/// A scheduled backup and its last results: one entry of `backups.json` in a profile.
+package struct BackupPlan: Codable, Hashable, Sendable {
+  /// A local folder, as an absolute path; or a directory of a domain, as a URI.
+  package var target: String
+  /// The profile for a target in another domain.
+  package var targetProfile: String?
+  /// A directory of the backed-up cluster; nil for the cluster of the profile's first process.
+  package var path: String?
+  package var every: BackupPeriod = .day
+  package var keep = BackupRetention.standard
+  /// How often to restore a backup as a trial.
+  package var trialEvery: BackupPeriod = .month
+  /// The local directory in which trials restore a backup; nil for the default one.
+  package var temporary: String?
+  /// When the backup was scheduled, in seconds since 1970 UTC, like all times here.
+  package var since: Int64
+  package var memory = LastResults()
+
+  /// The last known state of the target, which may be unavailable when the user asks.
+  package struct LastResults: Codable, Hashable, Sendable {
+    /// The generation of the backed-up cluster.
+    package var generation: UInt64?
+    package var lastBackup: Int64?
+    package var lastTrial: Int64?
+    /// The problem that the last trial found in the backups; nil if there was none.
+    package var trialProblem: String?
+    /// Why the last run failed.
+    package var problem: String?
+
+    package init() {}
+  }
+
+  package init(target: String, since: Int64) {
+    self.target = target
+    self.since = since
+  }
+
+  /// A directory of the backed-up cluster; nil for the cluster of the profile's first process. Parses ``path``, which
+  /// may also be a URI.
+  var directory: TreePath? {
+    self.path.flatMap { RemotePath(argument: $0) }.flatMap { try? TreePath(parsing: $0.pathInDomain) }
+  }
+
+  /// Whether both plans are for the same cluster and target. Compares bytes: names that look equal may differ.
+  package func hasSameClusterAndTarget(as other: BackupPlan) -> Bool {
+    self.directory == other.directory && self.target.utf8.elementsEqual(other.target.utf8)
+  }
+
+  /// Whether the plan's backups are those of this generation at this target. False before the plan's first backup:
+  /// other clusters can have the same target.
+  package func hasBackups(of generation: UInt64, at target: String) -> Bool {
+    self.memory.generation == generation && self.target.utf8.elementsEqual(target.utf8)
+  }
+
+  /// Whether a task is due that must run once in each period. Several missed periods cause only one run. A last time in
+  /// the future, caused by a wrong clock, is ignored.
+  package static func isDue(_ period: BackupPeriod, last: Int64?, now: Timestamp) -> Bool {
+    guard let last else { return true }
+    return period.periodNumber(of: Timestamp(seconds: last, fraction: 0)) != period.periodNumber(of: now)
+  }
+
+  /// Whether a task is late: more than two periods and an hour have passed since it last ran. So a daily task is not
+  /// late if the machine was off for a night.
+  package static func isLate(_ period: BackupPeriod, last: Int64, now: Timestamp) -> Bool {
+    now.seconds > self.overdueTime(period, last: last)
+  }
+
+  /// The time after which a task is late. The last time comes from a file and may be any number, so clamp the sum.
+  package static func overdueTime(_ period: BackupPeriod, last: Int64) -> Int64 {
+    let (time, isBeyond) = last.addingReportingOverflow(2 * period.seconds + 3_600)
+    return isBeyond ? .max : time
+  }
+}
+
+/// The scheduled backups of a profile.
+package enum BackupPlans {
+  private static let fileName = Profile.backupPlansFile
+  package static let countMax = 64
+
+  private struct File: Codable {
+    var plans: [BackupPlan]
+  }
+
+  package static func read(_ directory: String) throws -> [BackupPlan] {
+    try self.decoded(try Profile.readApplicationFile(self.fileName, in: directory), directory)
+  }
+
+  private static func decoded(_ text: String?, _ directory: String) throws -> [BackupPlan] {
+    guard let text else { return [] }
+    do {
+      var plans = try JSONDecoder().decode(File.self, from: Data(text.utf8)).plans
+      for index in plans.indices { plans[index].target = self.upgradedTarget(plans[index].target) }
+      return plans
+    } catch {
+      throw CommandFailure(
+        "\(directory)/\(self.fileName) is damaged: \(JSONFault.explain(error, in: text.utf8)); "
+          + "correct it, or remove it and schedule the backups again")
+    }
+  }
+
+  /// Converts a stored target to the present form. Earlier releases did not encode percent signs, so each one that
+  /// is not followed by `25` stands for itself.
+  private static func upgradedTarget(_ text: String) -> String {
+    guard text.utf8.starts(with: "bt://".utf8), !text.utf8.starts(with: "bt:///".utf8) else { return text }
+    var rest = Array(text.utf8)[...]
+    var bytes: [UInt8] = []
+    while let byte = rest.popFirst() {
+      bytes.append(byte)
+      if byte == UInt8(ascii: "%"), !rest.starts(with: "25".utf8) { bytes += "25".utf8 }
+    }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  package static func change(_ directory: String, _ body: (inout [BackupPlan]) throws -> Void) throws {
+    try Profile.changeApplicationFile(self.fileName, in: directory) { text in
+      var plans = try self.decoded(text, directory)
+      try body(&plans)
+      return try JSONOutput.text(File(plans: plans)) + "\n"
+    }
+  }
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+internal import BlocktreeClient
+internal import BlocktreeSchema
+
+/// Findings about the profile's scheduled backups, based on their last known state.
+extension Diagnosis {
+  static func backups(_ facts: DomainFacts) -> [Finding] {
+    guard let plans = facts.backups else { return [] }
+    if plans.isEmpty { return self.noScheduledBackups(facts) }
+    return plans.flatMap { plan in
+      [self.failedTrial(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)].compactMap {
+        $0
+      }
+    }
+  }
+
+  /// Suggests backups, except to users who may not make them. If a cluster has only one process, `smallClusters`
+  /// suggests backups instead.
+  private static func noScheduledBackups(_ facts: DomainFacts) -> [Finding] {
+    let clusters = facts.clusters
+    guard facts.tasks != nil, clusters.contains(where: \.hasLeader), clusters.allSatisfy({ $0.voters.count > 1 }) else {
+      return []
+    }
+    return [
+      Finding(
+        .info, [], "no backups are scheduled with this profile", "schedule some, unless they are made in another way",
+        "btrpc backup schedule FOLDER")
+    ]
+  }
+
+  /// Compares generations, because the path of a plan can be any directory that the cluster serves, or missing.
+  static func hasBackups(of cluster: DomainFacts.Cluster, _ facts: DomainFacts) -> Bool {
+    (facts.backups ?? []).contains { plan in
+      plan.memory.generation == cluster.view.generation && plan.memory.lastBackup != nil
+    }
+  }
+
+  private static func failedTrial(_ plan: BackupPlan) -> Finding? {
+    guard let problem = plan.memory.trialProblem else { return nil }
+    let target = ShellWord.quoted(plan.target)
+    return Finding(
+      .critical, [plan.target], "the last trial of the backups at \(plan.target) failed: \(problem)",
+      "make another backup, which repairs what it can, and check what is left",
+      "btrpc backup create\(self.pathOption(plan.path ?? "/")) \(target); btrpc backup verify \(target)")
+  }
+
+  private static func lateOrFailedBackup(_ plan: BackupPlan, _ now: Timestamp) -> Finding? {
+    let why = plan.memory.problem.map { ": \($0)" } ?? ""
+    let last = plan.memory.lastBackup
+    guard BackupPlan.isLate(plan.every, last: last ?? plan.since, now: now) else {
+      guard plan.memory.problem != nil else { return nil }
+      return Finding(
+        .info, [plan.target], "the last attempt to make a backup at \(plan.target) failed\(why)",
+        "it will be retried; to retry it now", "btrpc backup run")
+    }
+    let problem =
+      last.map {
+        "the last backup at \(plan.target) is of \(Format.time(Timestamp(seconds: $0, fraction: 0)))"
+      } ?? "no backup was made at \(plan.target) yet"
+    return Finding(
+      .warning, [plan.target], problem + why,
+      plan.memory.problem == nil
+        ? "check that the timer runs (systemctl --user status btrpc-backup.timer), and make a backup"
+        : "fix that, and make a backup",
+      "btrpc backup run")
+  }
+
+  private static func lateTrial(_ plan: BackupPlan, _ now: Timestamp) -> Finding? {
+    guard plan.memory.lastBackup != nil,
+      BackupPlan.isLate(plan.trialEvery, last: plan.memory.lastTrial ?? plan.since, now: now)
+    else { return nil }
+    let last = plan.memory.lastTrial.map { " since \(Format.time(Timestamp(seconds: $0, fraction: 0)))" } ?? " yet"
+    return Finding(
+      .warning, [plan.target], "no backup at \(plan.target) was restored as a trial\(last)", "restore one",
+      "btrpc backup verify \(ShellWord.quoted(plan.target))")
+  }
+}

@@ -1,0 +1,231 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+internal import BlocktreeClient
+internal import BlocktreeSchema
+
+/// Findings about single processes and the connections to them.
+extension Diagnosis {
+  // MARK: Processes that do not answer
+
+  /// Combines processes of one directory that do not answer for the same reason into one finding.
+  static func unresponsive(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    struct FaultGroup: Hashable {
+      var directory: String
+      var fault: ConnectionFault
+    }
+    var kinds: [FaultGroup] = []
+    var groups: [FaultGroup: [DomainFacts.Process]] = [:]
+    for process in facts.processes {
+      guard let fault = self.fault(of: process, facts) else { continue }
+      // If one process refuses the caller, all processes do. Report this only once.
+      let kind = FaultGroup(directory: fault == .callerRefused ? "/" : process.directory, fault: fault)
+      if groups[kind] == nil { kinds.append(kind) }
+      groups[kind, default: []].append(process)
+    }
+    var findings = kinds.compactMap { kind -> Finding? in
+      guard let processes = groups[kind] else { return nil }
+      let cluster = clusters.first { $0.directory == kind.directory }
+      return self.unresponsive(processes, kind.fault, cluster, facts)
+    }
+    if let problem = facts.dnsProblem {
+      findings.append(
+        Finding(
+          .critical, [], "no process is found by DNS: \(problem)", "correct the records, or the name",
+          "btrpc profile dns NAME"))
+    }
+    return findings
+  }
+
+  /// Why a process does not answer; nil if it does.
+  private static func fault(of process: DomainFacts.Process, _ facts: DomainFacts) -> ConnectionFault? {
+    switch process.answer {
+    case .failure(let fault): return fault
+    case .success(let examination):
+      guard case .failure(let error) = examination.status else { return nil }
+      switch error.code {
+      // A process without a store is not a member yet.
+      case .unimplemented: return nil
+      // Anonymous callers get no status from any process.
+      case .permissionDenied: return facts.isAnonymous ? nil : .callerRefused
+      case .deadlineExceeded: return .other("it accepts connections, but does not answer calls")
+      default: return .other(error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message)
+      }
+    }
+  }
+
+  private static func unresponsive(
+    _ processes: [DomainFacts.Process], _ fault: ConnectionFault, _ cluster: DomainFacts.Cluster?, _ facts: DomainFacts
+  ) -> Finding {
+    let names = processes.map(\.name)
+    let (isOne, address) = (names.count == 1, self.list(processes.compactMap(\.addresses.first)))
+    let subject = "\(self.list(names)) \(isOne ? "does" : "do") not answer"
+    let it = isOne ? "it" : "each"
+    // Whether the cluster stops if it loses another process. Ask the leader: it may reach a process that cannot be
+    // reached from here.
+    let isMissed = cluster.map { cluster in
+      let missed = Set(cluster.voters.map(\.process)).subtracting(cluster.reachableVoters.map(\.process))
+      return cluster.hasLeader && cluster.spareCount == 0 && names.contains(where: missed.contains)
+    }
+    let warning =
+      self.silenceDurationText(of: names, from: cluster)
+      + (isMissed == true ? "; \(cluster?.directory ?? "/") stops if it loses another process" : "")
+    let severity: Finding.Severity = cluster?.hasLeader == true ? .warning : .critical
+    func finding(_ why: String, _ remedy: String, _ command: String? = nil) -> Finding {
+      Finding(severity, names, "\(subject): \(why)\(warning)", remedy, command)
+    }
+    let time = Format.time(facts.now, seconds: true)
+    switch fault {
+    case .refused:
+      return finding("nothing listens at \(address)", "start \(it) on its machine", "btnode run --dir DIR")
+    case .timedOut:
+      return finding(
+        "no response from \(address)",
+        "check that \(isOne ? "its machine runs" : "their machines run"), and that no firewall blocks the way")
+    case .noRoute:
+      return finding("this machine has no route to \(address)", "check its network", "ip route")
+    case .unknownHost:
+      return finding(
+        "the host name in \(address) is unknown", "check DNS on this machine, or let \(it) publish another address",
+        "BLOCKTREE_ADVERTISE=HOST:PORT btnode run --dir DIR")
+    case .expired:
+      return finding(
+        "by the clock of this machine (\(time)) the certificate has expired",
+        "if the clock is right, renew \(it) on its machine", "btnode renew --dir DIR --profile PROFILE")
+    case .notYetValid:
+      return finding(
+        "by the clock of this machine (\(time)) the certificate is not valid yet", "set the clock",
+        "timedatectl set-ntp true")
+    case .callerRefused:
+      return Finding(
+        .critical, names,
+        "\(self.list(names)) \(isOne ? "refuses" : "refuse") your credential: it was replaced or removed",
+        "have this request certified with an authority's profile",
+        "btrpc profile request \(ShellWord.quoted(facts.profileDirectory))")
+    case .otherProcess(let other):
+      return finding(
+        "\(other) is at \(address)", "start \(it) on its machine, or remove it if it is lost for good",
+        "btrpc process remove \(ShellWord.quoted(names.first ?? ""))")
+    case .notInDomain:
+      return finding(
+        "the program at \(address) is not a process of this domain",
+        "check what listens there, and start \(it)")
+    case .noAddress: return finding("no address is known", "start \(it) on its machine", "btnode run --dir DIR")
+    case .other(let why): return finding(why, "see the log of \(isOne ? "the process" : "each")")
+    }
+  }
+
+  /// How long the leader has not heard from any of these processes, if that is at least two days.
+  private static func silenceDurationText(of names: [String], from cluster: DomainFacts.Cluster?) -> String {
+    let silences = (cluster?.view.members ?? []).filter { $0.hasProgress && names.contains($0.process) }
+      .map(\.progress.silenceMs)
+    guard silences.count == names.count, let least = silences.min(), least >= 2 * 86_400_000 else { return "" }
+    return ", and has not for \(least / 86_400_000) days"
+  }
+
+  // MARK: Processes that answer
+
+  static func certificates(_ facts: DomainFacts) -> [Finding] {
+    var findings: [Finding] = []
+    if let reminder = facts.expiryReminder {
+      findings.append(Finding(.warning, [], reminder.problem, reminder.remedy, reminder.command))
+    }
+    for process in facts.processes {
+      guard let examination = process.examination, facts.now >= examination.certificateWarningStart else { continue }
+      let day = "\(examination.certificateEnd)".prefix(10)
+      findings.append(
+        Finding(
+          .warning, [process.name], "the certificate of \(process.name) ends on \(day)", "renew it on its machine",
+          "btnode renew --dir DIR --profile PROFILE"))
+    }
+    return findings
+  }
+
+  /// A larger difference means that a clock is wrong: clocks synchronised over the network differ by milliseconds.
+  private static let clockDifferenceMax = Duration.seconds(2)
+
+  /// Finds wrong clocks. The clock that most others agree with counts as right.
+  static func wrongClocks(_ facts: DomainFacts) -> [Finding] {
+    struct ClockReading {
+      var name: String?
+      var lead: Duration
+      var uncertainty: Duration
+
+      func agrees(with other: ClockReading) -> Bool {
+        let apart = self.lead - other.lead
+        return max(apart, .zero - apart) <= Diagnosis.clockDifferenceMax + self.uncertainty + other.uncertainty
+      }
+    }
+    let told = facts.processes.compactMap { process in
+      process.examination?.clock.map { ClockReading(name: process.name, lead: $0.lead, uncertainty: $0.uncertainty) }
+    }
+    let readings = [ClockReading(name: nil, lead: .zero, uncertainty: .zero)] + told
+    let right = readings.filter { reading in readings.count { $0.agrees(with: reading) } * 2 > readings.count }
+    let command = "timedatectl set-ntp true"
+    func apart(_ first: ClockReading, _ second: ClockReading) -> String {
+      Format.duration(max(first.lead - second.lead, second.lead - first.lead))
+    }
+    guard let reference = right.first else {
+      guard let low = readings.min(by: { $0.lead < $1.lead }), let high = readings.max(by: { $0.lead < $1.lead }) else {
+        return []
+      }
+      let names = [low, high].map { $0.name ?? "this machine" }
+      return [
+        Finding(
+          .warning, [low, high].compactMap(\.name), "the clocks of \(self.list(names)) are \(apart(low, high)) apart",
+          "set the wrong clock", command)
+      ]
+    }
+    return readings.filter { reading in !right.contains { $0.name == reading.name } }.map { reading in
+      let side = reading.lead < reference.lead ? "behind" : "ahead of"
+      return Finding(
+        .warning, [reading.name].compactMap { $0 },
+        "the clock of \(reading.name ?? "this machine") is \(apart(reading, reference)) \(side) the others",
+        reading.name == nil ? "set it" : "set it, on that machine", command)
+    }
+  }
+
+  static func releaseMismatches(_ facts: DomainFacts) -> [Finding] {
+    let members = facts.processes.compactMap { process in process.status.map { (process.name, $0.release) } }
+    let releases = Dictionary(grouping: members, by: \.1).sorted { $0.key > $1.key }
+    func name(_ release: String) -> String { release.isEmpty ? "an earlier one" : release }
+    guard releases.count > 1 else {
+      guard let release = releases.first?.key, release != facts.release else { return [] }
+      return [
+        Finding(
+          .info, [], "btrpc has release \(facts.release), but the processes have \(name(release))",
+          "install the newer release everywhere")
+      ]
+    }
+    let parts = releases.map { "\(self.list($0.value.map(\.0))) of \(name($0.key))" }
+    return [
+      Finding(
+        .warning, members.map(\.0), "processes are of different releases: \(parts.joined(separator: "; "))",
+        "install the newest release everywhere, and restart one process after the other", "btnode run --dir DIR")
+    ]
+  }
+
+  /// Processes with the sector service that have not become members yet.
+  static func awaitingMembership(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.filter { process in
+      guard case .failure(let error)? = process.examination?.status, process.services.contains("sector") else {
+        return false
+      }
+      return error.code == .unimplemented
+    }.map {
+      Finding(
+        .info, [$0.name], "\($0.name) is waiting to become a member of its cluster", "if that takes long, see its log")
+    }
+  }
+
+  static func relayedProcesses(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.compactMap { process in
+      guard case .relayed(let relay)? = process.examination?.connectionRoute else { return nil }
+      let address = process.addresses.first ?? "its address"
+      return Finding(
+        .info, [process.name],
+        "\(process.name) can only be reached through \(relay ?? "another process"), which is slower",
+        "to connect directly, allow connections to \(address) in its firewall")
+    }
+  }
+}

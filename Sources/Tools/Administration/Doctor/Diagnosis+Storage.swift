@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+internal import BlocktreeClient
+internal import BlocktreeSchema
+
+/// Findings about clusters, disks, stored data and background tasks.
+extension Diagnosis {
+  // MARK: Clusters
+
+  static func leaderless(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter { !$0.hasLeader }.map { cluster in
+      let count = "\(cluster.reachableVoters.count) of its \(cluster.voters.count) processes"
+      let scope = self.pathOption(cluster.directory)
+      if cluster.spareCount < 0 {
+        return Finding(
+          .critical, [cluster.directory],
+          "\(cluster.directory) can be neither read nor changed: \(count) answer, and it needs \(cluster.majority)",
+          "start the others; only if they are lost for good, see which process can continue alone",
+          "btrpc --address \(cluster.reachableVoters.first?.addresses.first ?? "HOST:PORT") cluster recover")
+      }
+      return Finding(
+        .critical, [cluster.directory], "the cluster of \(cluster.directory) has no leader, though \(count) answer",
+        "check that they reach each other", "btrpc cluster status\(scope)")
+    }
+  }
+
+  /// Healthy clusters that are too small to survive failures.
+  static func smallClusters(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter(\.hasLeader).compactMap { cluster in
+      let scope = self.pathOption(cluster.directory)
+      switch cluster.voters.count {
+      case 1:
+        guard !self.hasBackups(of: cluster, facts) else { return nil }
+        return Finding(
+          .info, [cluster.directory],
+          "\(cluster.directory) is stored by only one process, and would be lost with its disk",
+          "add two processes, or keep backups", "btrpc backup schedule\(scope) FOLDER")
+      case 2:
+        let place = cluster.directory == "/" ? "/NAME" : "\(ShellWord.quoted(cluster.directory))/NAME"
+        return Finding(
+          .info, [cluster.directory],
+          "\(cluster.directory) is stored by only two processes, and stops when either of them stops",
+          "add a third process", "btrpc process invite \(place)")
+      default: return nil
+      }
+    }
+  }
+
+  /// The number of log entries by which a member may lag behind during writes.
+  private static let lagEntriesMax: UInt64 = 1_000
+
+  /// Members that lag behind the leader, and members that answer here but not to the leader.
+  static func laggingMembers(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter(\.hasLeader).flatMap { cluster in
+      cluster.view.members.filter { $0.hasProgress && $0.member != cluster.view.member }.compactMap { member in
+        let command = "btrpc cluster status\(self.pathOption(cluster.directory))"
+        let (name, leader) = (member.process.isEmpty ? "a member" : member.process, cluster.view.process)
+        let (silence, lag) = (member.progress.silenceMs, member.progress.lag)
+        if silence > DomainFacts.memberSilenceMillisecondsMax {
+          // Skip members that do not answer here: they have a finding of their own.
+          guard cluster.answeringMemberIDs.contains(member.member) else { return nil }
+          let time = Format.duration(.milliseconds(Int64(clamping: silence)))
+          return Finding(
+            .warning, [name], "\(leader) has not heard from \(name) for \(time), though it answers here",
+            "check the network between their machines", command)
+        }
+        guard lag > self.lagEntriesMax else { return nil }
+        return Finding(
+          .warning, [name], "\(name) is \(Format.grouped(lag)) entries behind \(leader)",
+          "if the number does not fall, its disk or network is too slow", command)
+      }
+    }
+  }
+
+  // MARK: Stores
+
+  /// Stores that have failed, and disks that do not respond.
+  static func failedStores(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.compactMap { process in
+      guard let status = process.status else { return nil }
+      if !status.storeFailure.isEmpty {
+        return Finding(
+          .critical, [process.name], "the store of \(process.name) has failed: \(status.storeFailure)",
+          "check its disk, and start it again", "btnode run --dir DIR")
+      }
+      guard !status.isWritable, status.disk.freeBytes >= self.fullDiskFreeBytesMax else { return nil }
+      return Finding(
+        .critical, [process.name],
+        "the disk of \(process.name) accepts no writes, though \(Format.size(status.disk.freeBytes))B are free: it "
+          + "hangs, or a quota is used up",
+        "check the kernel's log on that machine, and replace the disk if it fails", "sudo dmesg --level err,warn")
+    }
+  }
+
+  /// A disk is nearly full if less than this is free, or less than a twentieth of the space that the process can use.
+  private static let freeBytesMin: UInt64 = 1 << 30
+  /// If writes fail with less free space than this, the disk is full. With more, it is not responding.
+  private static let fullDiskFreeBytesMax: UInt64 = 64 << 20
+
+  static func disks(_ facts: DomainFacts) -> [Finding] {
+    let clusters = facts.clusters
+    return facts.processes.compactMap { process in
+      guard let status = process.status, status.storeFailure.isEmpty else { return nil }
+      let (free, held, name) = (status.disk.freeBytes, status.disk.allocatedBytes, process.name)
+      guard status.isWritable ? free < self.freeBytesMin || free < held / 19 : free < self.fullDiskFreeBytesMax else {
+        return nil
+      }
+      if !status.isWritable,
+        clusters.contains(where: { self.lacksLogEntries(status.member, in: $0, process.directory) })
+      {
+        // Removals reach the process only after log entries that it has no space for.
+        return Finding(
+          .critical, [name], "the disk of \(name) is full, so it cannot store recent changes",
+          "make room on that disk; removing files from the domain only helps later, when the process has caught up")
+      }
+      if !status.isWritable {
+        // Removing files is a change, too, so it cannot free space.
+        return Finding(
+          .critical, [name], "the disk of \(name) is full: nothing can be changed",
+          "make room on it, but do not touch the files of the process")
+      }
+      let command = "btrpc rm --permanent PATH"
+      // The store reuses the space of removed files, but `free` does not include it.
+      if free == 0, held - min(held, status.disk.usedBytes) < self.fullDiskFreeBytesMax {
+        return Finding(
+          .critical, [name], "the disk of \(name) is full: nothing can be added",
+          "make room on it, or remove files for good", command)
+      }
+      return Finding(
+        .warning, [name], "the disk of \(name) is nearly full: \(Format.size(free))B are free",
+        "make room on it, or remove files for good", command)
+    }
+  }
+
+  private static func lacksLogEntries(_ memberID: UInt64, in cluster: DomainFacts.Cluster, _ processDirectory: String)
+    -> Bool
+  {
+    cluster.directory == processDirectory
+      && cluster.view.members.contains { $0.member == memberID && $0.hasProgress && $0.progress.lag > 0 }
+  }
+
+  /// Findings about damaged data, and about stores that a process has set aside.
+  static func storageDamage(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.flatMap { process -> [Finding] in
+      guard let status = process.status else { return [] }
+      var findings: [Finding] = []
+      let (scrub, name) = (status.scrub, process.name)
+      if let first = scrub.damages.first(where: { $0.cause == .lost }) ?? scrub.damages.first {
+        // Clamp the number, which comes from the process.
+        let count = min(scrub.omittedDamages, 1 << 32) + UInt64(scrub.damages.count)
+        let problem =
+          "data of \(name) is damaged: \(ScrubText.line(first))" + (count > 1 ? ", and \(count - 1) more" : "")
+        let again = "btrpc cluster scrub --wait\(self.pathOption(process.directory))"
+        switch first.cause {
+        case .lost:
+          findings.append(
+            Finding(
+              .critical, [name], problem, "find the damaged files, and restore them from a copy",
+              "btrpc check \(ShellWord.quoted(process.directory))"))
+        case .failed:
+          findings.append(Finding(.critical, [name], problem, "replace its disk, and then verify the data", again))
+        default: findings.append(Finding(.warning, [name], problem, "retry the repair", again))
+        }
+      } else if scrub.last.found > 0 {
+        findings.append(
+          Finding(
+            .info, [name], "the last check of \(name) found \(scrub.last.found) damaged places, and repaired them",
+            "check whether its disk is failing", "smartctl --all DEVICE"))
+      }
+      if !status.storesSetAside.isEmpty {
+        findings.append(
+          Finding(
+            status.storesSetAside.count > 2 ? .warning : .info, [name],
+            "\(name) has set stores aside: \(self.list(status.storesSetAside))",
+            "look at its disk, and remove them on its machine",
+            "rm -r DIR/\(ShellWord.quoted(status.storesSetAside[0]))"))
+      }
+      return findings
+    }
+  }
+
+  // MARK: Limits on space
+
+  /// Directories and owners that use more than their limit. These are remarks, because an owner has set the limit.
+  static func exceededSpaceLimits(_ facts: DomainFacts) -> [Finding] {
+    let exceeded = facts.spaceLimits.filter { !$0.isCounting && $0.usedByteCount > $0.byteCountMax }
+    let limits: [SpaceLimitJSON] = exceeded.map { SpaceLimitJSON($0) }
+    return limits.sorted { $0.path < $1.path }.map { limit -> Finding in
+      let subject = limit.isOwner ? "the files of \(limit.path) use" : "\(limit.path) uses"
+      let (used, allowed) = (Format.size(limit.usedBytes), Format.size(limit.limitBytes))
+      // The command for an owner's limit also needs the cluster, which the limit does not name.
+      let command = limit.isOwner ? "btrpc help quota set" : "btrpc quota set \(ShellWord.quoted(limit.path)) SIZE"
+      return Finding(
+        .info, [limit.path], "\(subject) \(used)B, more than the limit of \(allowed)B",
+        "remove files, or raise the limit", command)
+    }
+  }
+
+  /// Clusters that could not keep removed files for their full time. These are remarks, because no write has failed.
+  static func earlyDeletions(_ facts: DomainFacts) -> [Finding] {
+    facts.earlyDeletions.map { deletions -> Finding in
+      let items: String = deletions.itemCount == 1 ? "1 item" : "\(Format.grouped(deletions.itemCount)) items"
+      return Finding(
+        .info, [deletions.directory],
+        "the cluster of \(deletions.directory) deleted \(items) from the trash early to make room, "
+          + "most recently at \(Format.time(deletions.lastTime))",
+        "remove files, raise limits on space, or add disk space", "btrpc df \(ShellWord.quoted(deletions.directory))")
+    }
+  }
+
+  // MARK: Tasks
+
+  /// How long a new task may remain without progress, in seconds.
+  private static let taskIdleSecondsMax = 600
+
+  static func tasks(_ facts: DomainFacts) -> [Finding] {
+    (facts.tasks ?? []).compactMap { task in
+      let path = ShellWord.quoted(task.path)
+      let what = task.kind == .drain ? "taking \(task.path) back from its cluster" : "the \(task.kind) of \(task.path)"
+      switch (task.state, task.problem) {
+      case (.waiting, let problem):
+        return Finding(
+          .warning, [task.path], "\(what) waits\(problem.map { ": \($0)" } ?? "")",
+          "it continues when the problem is fixed",
+          "btrpc tasks \(path)")
+      case (.finished, let problem?):
+        let again =
+          switch task.kind {
+          case .drain: "btrpc process drain \(path)"
+          case .rekey: "btrpc rekey \(path)"
+          default: "btrpc tasks \(path)"
+          }
+        return Finding(.warning, [task.path], "\(what) is incomplete: \(problem)", "run it again", again)
+      case (.running, _):
+        let seconds = facts.now.seconds - task.started.seconds
+        guard task.inodesDone == 0, task.bytesDone == 0, seconds > self.taskIdleSecondsMax else { return nil }
+        return Finding(
+          .warning, [task.path], "\(what) has done nothing for \(Format.duration(.seconds(seconds)))",
+          "see its state, and the log of the leader", "btrpc tasks \(path)")
+      case (.finished, nil), (.cancelled, _): return nil
+      }
+    }
+  }
+
+  /// The option that selects a cluster; empty for the root directory's.
+  static func pathOption(_ directory: String) -> String {
+    directory == "/" ? "" : " --path \(ShellWord.quoted(directory))"
+  }
+}

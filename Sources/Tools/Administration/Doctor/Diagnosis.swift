@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+package import BlocktreeClient
+
+/// A problem or a remark about a domain.
+package struct Finding: Hashable, Sendable, Encodable {
+  /// The same levels as in alerts.
+  package enum Severity: String, Hashable, Sendable, Encodable, Comparable {
+    /// Something does not work, or data is lost.
+    case critical
+    /// Everything works, but something needs attention soon, or would not survive another failure.
+    case warning
+    /// A suggestion. Nothing is wrong.
+    case info
+
+    private var order: Int {
+      switch self {
+      case .critical: 0
+      case .warning: 1
+      case .info: 2
+      }
+    }
+
+    package static func < (left: Self, right: Self) -> Bool { left.order < right.order }
+  }
+
+  package var severity: Severity
+  /// The affected processes, directories or files.
+  package var about: [String]
+  /// The problem, as a clause.
+  package var problem: String
+  /// The remedy, as a clause.
+  package var remedy: String
+  /// The command to run. The user must replace words in capital letters.
+  package var command: String?
+  /// The relevant page of the manual, relative to the top of the project, as in alerts.
+  package var manual: String?
+
+  init(_ severity: Severity, _ about: [String], _ problem: String, _ remedy: String, _ command: String? = nil) {
+    self.severity = severity
+    self.about = about
+    self.problem = problem
+    self.remedy = remedy
+    self.command = command
+  }
+}
+
+/// The findings that follow from the facts about a domain, most urgent first.
+package struct Diagnosis: Sendable {
+  package let findings: [Finding]
+  /// Number of processes that answer.
+  package let answeringProcessCount: Int
+  package let clusterCount: Int
+  /// Number of running background tasks.
+  package let runningTaskCount: Int
+
+  package init(_ facts: DomainFacts) {
+    let clusters = facts.clusters
+    let findings = Self.findingsByManualPage(facts, clusters).flatMap { page, findings in
+      findings.map { finding in
+        var finding = finding
+        finding.manual = finding.manual ?? "docs/\(page)"
+        return finding
+      }
+    }
+    // Within a severity, list causes before their consequences.
+    self.findings = findings.enumerated().sorted {
+      ($0.element.severity, $0.offset) < ($1.element.severity, $1.offset)
+    }.map(\.element)
+    self.answeringProcessCount = facts.processes.count { $0.examination != nil }
+    self.clusterCount = clusters.count
+    self.runningTaskCount = facts.tasks?.count { !$0.isOver } ?? 0
+  }
+
+  /// All findings, each with the default page of the manual.
+  private static func findingsByManualPage(
+    _ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]
+  ) -> [(page: String, [Finding])] {
+    [
+      ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
+      ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
+      ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
+      ("recovery.md#damaged-data", self.storageDamage(facts)),
+      ("operating.md#renew-certificates", self.certificates(facts)),
+      ("disks.md#a-full-disk", self.disks(facts)),
+      ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
+      ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
+      ("backups.md#when-something-is-wrong", self.backups(facts)),
+      ("reads.md", self.wrongClocks(facts)),
+      ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
+      ("operating.md#what-is-wrong", self.tasks(facts)),
+      ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),
+      ("clusters.md#add-a-process", self.awaitingMembership(facts)),
+      ("firewalls.md", self.relayedProcesses(facts)),
+      ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
+    ]
+  }
+
+  /// The diagnosis if the profile cannot be used.
+  package init(_ error: ProfileError) {
+    self.findings = [Finding(.critical, [error.path], "the profile cannot be used", error.description)]
+    (self.answeringProcessCount, self.clusterCount, self.runningTaskCount) = (0, 0, 0)
+  }
+
+  /// Whether no finding needs attention.
+  package var isWell: Bool { self.findings.allSatisfy { $0.severity == .info } }
+
+  /// The findings as text: problem, remedy and page of the manual. Remarks have no page.
+  package var lines: [String] {
+    var lines: [String] = []
+    if self.isWell {
+      func counted(_ count: Int, _ one: String, _ many: String) -> String { "\(count) \(count == 1 ? one : many)" }
+      let tasks = self.runningTaskCount == 0 ? "" : ", \(counted(self.runningTaskCount, "task", "tasks")) under way"
+      lines.append(
+        "All is well: \(counted(self.answeringProcessCount, "process", "processes")) in "
+          + "\(counted(self.clusterCount, "cluster", "clusters"))\(tasks)")
+    }
+    for (index, finding) in self.findings.enumerated() {
+      let mark = finding.severity == .info ? "- " : "\(index + 1). "
+      lines.append(mark + finding.problem)
+      lines.append(
+        String(repeating: " ", count: mark.count) + finding.remedy + (finding.command.map { ": \($0)" } ?? ""))
+      if finding.severity != .info, let manual = finding.manual {
+        lines.append(String(repeating: " ", count: mark.count) + "see \(manual)")
+      }
+    }
+    return lines.map(Terminal.escaped)
+  }
+
+  /// Joins names for a sentence, and shortens long lists.
+  package static func list(_ names: [String]) -> String {
+    let shown = names.prefix(4)
+    if names.count > shown.count { return shown.joined(separator: ", ") + " and \(names.count - shown.count) more" }
+    return shown.count < 2
+      ? shown.joined() : shown.dropLast().joined(separator: ", ") + " and " + (shown.last ?? "")
+  }
+}

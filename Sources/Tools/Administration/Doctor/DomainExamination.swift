@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Trees
+package import BlocktreeClient
+internal import BlocktreeSchema
+internal import Trust
+
+/// Queries all processes of a domain that it can find. Each query has its own timeout, and queries run in parallel
+/// where possible. Changes nothing.
+package struct DomainExamination: Sendable {
+  /// The timeout of a query, unless the user has set a shorter one.
+  package static let queryTimeoutMax = Duration.seconds(3)
+  /// The time limit for finding processes by searching directories: a domain can have any number of directories.
+  private static let searchTimeout = Duration.seconds(5)
+  private static let directoryCountMax = 2_000
+  private static let processCountMax = 1_000
+
+  private var client: Client
+  /// The directory at which the search for processes begins.
+  let start: RemotePath
+  let queryTimeout: Duration
+
+  package init(client: Client, start: RemotePath) {
+    self.queryTimeout = min(client.timeout ?? Self.queryTimeoutMax, Self.queryTimeoutMax)
+    (self.client, self.start) = (client, start)
+    self.client.timeout = self.queryTimeout
+  }
+
+  /// The facts, and sentences that say which parts were not examined.
+  package struct Result: Sendable {
+    package var facts: DomainFacts
+    package var omissions: [String] = []
+  }
+
+  /// Examines the domain, and also asks for the connections between its processes.
+  package func status(profileDirectory: String) async -> DomainStatus {
+    let result = await self.run(profileDirectory: profileDirectory)
+    var status = DomainStatus(result.facts, domain: self.client.domain)
+    status.omissions = result.omissions
+    await status.addLinks(self.client)
+    return status
+  }
+
+  package func run(profileDirectory: String) async -> Result {
+    var facts = DomainFacts(now: .now, release: Release.name, processes: [])
+    facts.profileDirectory = profileDirectory
+    facts.isAnonymous = self.client.profile.path == nil
+    facts.expiryReminder = self.client.profile.expiryReminder()
+    var omissions: [String] = []
+    do { facts.backups = try BackupPlans.read(profileDirectory) } catch {
+      omissions.append("backups were not checked: \(ErrorText.sentence(for: error))")
+    }
+    async let looked = self.lookForProcesses()
+    // Query the profile's processes even if no other process can be found.
+    let known = await self.examine(Self.startingPoints(self.client.profile))
+    let (found, isComplete, dnsProblem) = await looked
+    var processes = Self.updatedFromCredentials(known, found)
+    processes += await self.examine(found.filter { !Self.contains(processes, $0) })
+    // Members know each other, even if they have no leader and the directory cannot be read.
+    for _ in 0..<2 {
+      let others = Self.reportedMembers(processes).filter { !Self.contains(processes, $0) }
+      if others.isEmpty { break }
+      processes += await self.examine(others)
+    }
+    if processes.count >= Self.processCountMax {
+      omissions.append(
+        "only \(Self.processCountMax) processes were checked; name a directory to check the processes below it")
+    } else if !isComplete {
+      omissions.append("not all directories were searched for processes; name a directory to search there")
+    }
+    facts.processes = processes.sorted { $0.name < $1.name }
+    // Wait for an election, which takes less than a second.
+    if facts.clusters.contains(where: { !$0.hasLeader && $0.spareCount >= 0 }) {
+      try? await Task.sleep(for: .seconds(1))
+      facts.processes = await self.examine(facts.processes.map(QueryTarget.init)).sorted { $0.name < $1.name }
+    }
+    if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
+    let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
+    async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
+    async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
+    let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
+    facts.tasks = tasks.items
+    facts.spaceLimits = await spaceLimits.items ?? []
+    facts.earlyDeletions = await deletions.items ?? []
+    omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
+    if facts.isAnonymous {
+      omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
+    } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
+      omissions.append("background tasks were not checked, as only owners may see them")
+    }
+    return Result(facts: facts, omissions: omissions)
+  }
+
+  // MARK: Processes
+
+  /// A process to query.
+  private struct QueryTarget: Sendable {
+    var path: String?
+    var addresses: [String]
+    var services: [String] = []
+
+    init(path: String?, addresses: [String], services: [String] = []) {
+      self.path = path
+      self.addresses = addresses
+      self.services = services
+    }
+
+    init(_ process: DomainFacts.Process) {
+      self.init(path: process.path, addresses: process.addresses, services: process.services)
+    }
+  }
+
+  private static func startingPoints(_ profile: Profile) -> [QueryTarget] {
+    var places: [QueryTarget] = []
+    for point in profile.startingPoints {
+      let path = point.path?.description
+      if path != nil, let index = places.firstIndex(where: { Self.haveEqualBytes($0.path, path) }) {
+        places[index].addresses.append("\(point.address)")
+      } else {
+        places.append(QueryTarget(path: path, addresses: ["\(point.address)"]))
+      }
+    }
+    return places
+  }
+
+  private func examine(_ targets: [QueryTarget]) async -> [DomainFacts.Process] {
+    await withTaskGroup(of: DomainFacts.Process.self) { tasks in
+      for place in targets.prefix(Self.processCountMax) {
+        tasks.addTask {
+          let answer = await self.client.examineProcess(place.path, at: place.addresses, within: self.queryTimeout)
+          return DomainFacts.Process(
+            path: (try? answer.get())?.process ?? place.path, addresses: place.addresses, services: place.services,
+            answer: answer)
+        }
+      }
+      return await tasks.reduce(into: []) { $0.append($1) }
+    }
+  }
+
+  private static func contains(_ processes: [DomainFacts.Process], _ target: QueryTarget) -> Bool {
+    processes.contains { self.haveEqualBytes($0.path, target.path) }
+  }
+
+  /// Compares bytes: processes whose names look equal may differ.
+  private static func haveEqualBytes(_ path: String?, _ other: String?) -> Bool {
+    path.map { Array($0.utf8) } == other.map { Array($0.utf8) }
+  }
+
+  /// The profile's processes, with the details from their credentials. Leaves out a silent one whose credential was
+  /// removed, and one that has moved, so that it is queried again at its new address.
+  private static func updatedFromCredentials(
+    _ known: [DomainFacts.Process], _ found: [QueryTarget]
+  ) -> [DomainFacts.Process] {
+    let directories = Set(found.compactMap { $0.path.map(DomainFacts.Process.directory) })
+    return known.compactMap { process in
+      guard let place = found.first(where: { process.path != nil && self.haveEqualBytes($0.path, process.path) }) else {
+        let isGone = process.examination == nil && process.path != nil && directories.contains(process.directory)
+        return isGone ? nil : process
+      }
+      guard process.examination != nil || place.addresses.allSatisfy(process.addresses.contains) else { return nil }
+      var process = process
+      (process.services, process.addresses) = (place.services, place.addresses)
+      return process
+    }
+  }
+
+  /// The members that the queried processes name.
+  private static func reportedMembers(_ processes: [DomainFacts.Process]) -> [QueryTarget] {
+    var places: [QueryTarget] = []
+    for member in processes.compactMap(\.status).flatMap(\.members) where !member.process.isEmpty {
+      if places.contains(where: { self.haveEqualBytes($0.path, member.process) }) { continue }
+      places.append(QueryTarget(path: member.process, addresses: member.addresses, services: ["sector"]))
+    }
+    return places
+  }
+
+  // MARK: Directories
+
+  private struct DirectorySearchResult: Sendable {
+    var processes: [QueryTarget] = []
+    /// The DNS problem that prevents a connection, if any.
+    var dnsProblem: String?
+  }
+
+  /// Searches directories in breadth-first order, and finds the processes of each that may have some.
+  private func lookForProcesses() async -> (processes: [QueryTarget], isComplete: Bool, dnsProblem: String?) {
+    let end = ContinuousClock.now + Self.searchTimeout
+    var all = DirectorySearchResult()
+    let walk = try? await TreeWalk.run(from: self.start, directoryCountMax: Self.directoryCountMax) {
+      await self.searchDirectory(into: $0, isFirst: $0 == self.start)
+    } continues: { looked in
+      all.processes += looked.processes
+      all.dnsProblem = all.dnsProblem ?? looked.dnsProblem
+      return all.processes.count < Self.processCountMax && ContinuousClock.now < end
+    }
+    return (all.processes, walk?.isComplete ?? false, all.dnsProblem)
+  }
+
+  private func searchDirectory(into directory: RemotePath, isFirst: Bool) async -> (DirectorySearchResult, [RemotePath])
+  {
+    var below: [RemotePath] = []
+    var looked = DirectorySearchResult()
+    var mayHaveProcesses = isFirst
+    do {
+      for try await entry in self.client.list(directory.text) {
+        if entry.type == .credential { mayHaveProcesses = true }
+        if entry.type == .directory, below.count < Self.directoryCountMax {
+          below.append(directory.appending(entry.name))
+        }
+      }
+    } catch {
+      let error = error as? BlocktreeError
+      if error?.metadata["dns"] != nil { looked.dnsProblem = error?.message }
+      // If the directory's own processes do not answer, those of its parent cluster know them.
+      if error?.code == .unavailable || error?.code == .deadlineExceeded { mayHaveProcesses = true }
+    }
+    if mayHaveProcesses { looked.processes = (try? await self.findProcesses(in: directory)) ?? [] }
+    return (looked, below)
+  }
+
+  private func findProcesses(in directory: RemotePath) async throws -> [QueryTarget] {
+    try await self.client.find(.contained, service: nil, scope: directory.text).found.processes.filter {
+      !$0.isProgram
+    }.map {
+      QueryTarget(path: $0.path, addresses: $0.addresses, services: $0.services)
+    }
+  }
+}

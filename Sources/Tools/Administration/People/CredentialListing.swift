@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import Trees
+package import BlocktreeClient
+internal import BlocktreeSchema
+internal import FoundationEssentials
+package import Trust
+
+/// Finds credential files, and verifies their contents.
+package struct CredentialListing {
+  private let client: Client
+  package let kind: VerifiedCredential.PrincipalKind
+  private let verifier: ChainVerifier
+
+  package init(_ client: Client, _ kind: VerifiedCredential.PrincipalKind) {
+    self.client = client
+    self.kind = kind
+    self.verifier = ChainVerifier(root: client.profile.root)
+  }
+
+  package struct Row: Encodable {
+    package var path: String
+    package var services: [String]?
+    package var addresses: [String]?
+    package var expires: String?
+    var keyID: String?
+    /// Why the credential is not valid.
+    package var problem: String?
+    /// The time in `expires`, for the page of `btrpc web`. The JSON output does not contain it.
+    var end: Timestamp?
+
+    private enum CodingKeys: String, CodingKey { case path, services, addresses, expires, keyID, problem }
+  }
+
+  /// The credentials below a directory, sorted by path. Leaves out subdirectories that the caller may not list.
+  package func rows(below top: RemotePath) async throws -> [Row] {
+    let walk = try await withErrorPath(top.text) {
+      try await TreeWalk.run(from: top, directoryCountMax: .max) { [client] directory in
+        var found: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
+        var below: [RemotePath] = []
+        do {
+          for try await entry in client.list(directory.text) {
+            if entry.type == .credential { found.append((directory.appending(entry.name), entry.id)) }
+            if entry.type == .directory { below.append(directory.appending(entry.name)) }
+          }
+        } catch let error as BlocktreeError where error.reason == .permissionDenied && directory != top {}
+        return (found, below)
+      }
+    }
+    return try await self.rows(walk.findings.flatMap(\.self)).sorted { $0.path < $1.path }
+  }
+
+  /// The contents of the credential files that were found.
+  package func rows(_ found: [(path: RemotePath, id: BlocktreeClient.FileID)]) async throws -> [Row] {
+    var rows: [Row] = []
+    // Each generation is stored by its own cluster.
+    for generation in Set(found.map(\.id.generation)).sorted() {
+      let stored = found.filter { $0.id.generation == generation }
+      guard let first = stored.first else { continue }
+      let sectors = try await withErrorPath(first.path.text) {
+        try await self.client.sectors(storing: first.id, at: first.path.text)
+      }
+      // Read as many records as one call permits.
+      for start in stride(from: 0, to: stored.count, by: 256) {
+        rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
+      }
+    }
+    return rows
+  }
+
+  private static func problem(_ credential: VerifiedCredential, at path: RemotePath) -> String? {
+    // The path may be a URI. Compare bytes: names that look equal may differ.
+    if !credential.path.bytes.elementsEqual(path.pathInDomain.utf8) { return "it is for another path" }
+    // A renewed certificate for the same key may exist, which only its holder has.
+    return credential.notAfter < .now ? "it has expired, unless it was renewed since" : nil
+  }
+
+  private func rows(
+    _ found: [(path: RemotePath, id: BlocktreeClient.FileID)], _ sectors: SectorClient
+  ) async throws -> [Row] {
+    var rows: [Row] = []
+    for (place, record) in zip(found, try await sectors.readRecords(found.map(\.id))) {
+      guard let file = try? CredentialFile(bytes: Array(record.credential)) else {
+        if record.version > 0 { rows.append(Row(path: place.path.text, problem: "it is not a credential")) }
+        continue
+      }
+      do {
+        let verified = try file.verifyAsOfIssue(with: self.verifier)
+        guard verified.credential.kind == self.kind else { continue }
+        let expiry = Timestamp(clampingSeconds: verified.credential.notAfter.timeIntervalSince1970)
+        rows.append(
+          Row(
+            path: place.path.text, services: self.kind == .process ? verified.services.map(\.name) : nil,
+            addresses: self.kind == .process ? verified.addresses.map(\.description) : nil,
+            expires: expiry.description, keyID: verified.credential.keyID.description,
+            problem: Self.problem(verified.credential, at: place.path), end: expiry))
+      } catch {
+        // List an invalid credential in any case, because its kind is unknown.
+        rows.append(Row(path: place.path.text, problem: error.sentence))
+      }
+    }
+    return rows
+  }
+}

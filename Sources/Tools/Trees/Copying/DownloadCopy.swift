@@ -1,0 +1,252 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// Copies file trees from the domain, or from a backup of it, to this machine. One task walks the tree, and several
+/// others fetch files.
+package struct DownloadCopy: Sendable {
+  let source: any DownloadSource
+  let results: CopyResults
+  let progress: any CopyProgress
+  let isRecursive: Bool
+  /// Whether to copy the target if the user names a symbolic link. Otherwise, the link itself is copied.
+  let followsNamedLinks: Bool
+  let keepsAttributes: Bool
+  /// Whether to replace existing files of this machine. Otherwise, each is reported as an error.
+  let replacesFiles: Bool
+  /// The files written by this copy. Another file with the same local name must not overwrite them.
+  let written = OverwriteProtectedFiles()
+
+  package init(
+    source: any DownloadSource, results: CopyResults, progress: any CopyProgress, isRecursive: Bool,
+    followsNamedLinks: Bool, keepsAttributes: Bool, replacesFiles: Bool = true
+  ) {
+    (self.source, self.results, self.progress, self.isRecursive) = (source, results, progress, isRecursive)
+    (self.followsNamedLinks, self.keepsAttributes) = (followsNamedLinks, keepsAttributes)
+    self.replacesFiles = replacesFiles
+  }
+
+  private static let filesAtOnce = 16
+  private static let singleRequestByteCountMax: UInt64 = 256 << 10
+
+  /// A file or directory to copy, and its destination.
+  private struct Item {
+    let remote: RemotePath
+    let local: String
+    /// Nil if the details were not requested yet.
+    var info: FileInfo?
+    /// Whether the user named the file itself, not a directory above it.
+    let isNamed: Bool
+  }
+
+  private struct Directory {
+    let path: String
+    let info: FileInfo
+    /// Whether this command has created it.
+    let isNew: Bool
+  }
+
+  /// Another name of a file that is copied under its first name.
+  private struct HardLink {
+    let remote: RemotePath
+    let info: FileInfo
+    let local: String
+    let first: String
+  }
+
+  /// The steps to perform after all files have arrived, and the data for them.
+  private struct DeferredSteps {
+    /// The directories that get their times at the end. New ones also get their permissions then.
+    var directories: [Directory] = []
+    var links: [HardLink] = []
+    /// The destinations of files that have several names.
+    var hardLinkTargets: [FileID: String] = [:]
+    /// Hashes of the local names of running copies.
+    var runningNameHashes: Set<Int> = []
+    /// Items with the same name as a running copy. They begin after that copy has ended.
+    var postponedItems: [Item] = []
+
+    /// Reserves a local name; false if a running copy may have the same name. Names that differ only in case or in the
+    /// encoding of accents count as equal, because some disks treat them so. A false match only causes a delay.
+    mutating func reserveName(_ local: String) -> Bool {
+      self.runningNameHashes.insert(local.lowercased().hashValue).inserted
+    }
+  }
+
+  /// Chooses a local path for each source, like `cp`: in the destination if that is a directory, and otherwise the
+  /// destination itself.
+  ///
+  /// - Parameter isDirectory: whether the source is a directory that will be copied.
+  package static func pairs(
+    _ sources: [RemotePath], to destination: String, isDirectory: (RemotePath) async throws -> Bool
+  ) async throws -> [(remote: RemotePath, local: String)] {
+    let kind = try? await LocalFile.onThread { try LocalFile.describe(destination, followsLink: true).kind }
+    let intoDirectory = kind == .directory
+    if !intoDirectory {
+      // A slash at the end of the name says that a directory is wanted.
+      var mayBeMade = sources.count == 1 && destination.utf8.last != UInt8(ascii: "/")
+      if !mayBeMade, sources.count == 1, kind == nil { mayBeMade = try await isDirectory(sources[0]) }
+      guard mayBeMade else {
+        throw CommandFailure(
+          kind == nil
+            ? "\(destination): this directory does not exist; create it first"
+            : "\(destination): this is not a directory")
+      }
+    }
+    return sources.map { source in
+      (source, intoDirectory ? source.name.map { LocalPath.join(destination, $0) } ?? destination : destination)
+    }
+  }
+
+  /// Copies the path in the domain of each pair to the local path of the pair.
+  package func run(_ pairs: [(remote: RemotePath, local: String)]) async throws {
+    var deferredSteps = DeferredSteps()
+    var items = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
+    while !items.isEmpty {
+      try await self.copy(items, &deferredSteps)
+      items = deferredSteps.postponedItems
+      (deferredSteps.postponedItems, deferredSteps.runningNameHashes) = ([], [])
+    }
+    let made = deferredSteps.directories
+    let failures = try await LocalFile.onThread {
+      made.reversed().compactMap { directory in
+        do {
+          try LocalFile.setPermissionsAndTimes(
+            directory.path, CopiedAttributes(directory.info), keepsPermissions: !directory.isNew)
+          return nil as (any Error)?
+        } catch {
+          return error
+        }
+      }
+    }
+    for error in failures { try self.results.reportError(error) }
+  }
+
+  /// Copies all items except those that must wait. Returns when they have arrived.
+  private func copy(_ items: [Item], _ deferredSteps: inout DeferredSteps) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      var jobs = TaskLimiter(limit: Self.filesAtOnce)
+      for item in items { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
+      try await group.waitForAll()
+    }
+    for link in deferredSteps.links { try await self.makeLink(link) }
+    deferredSteps.links = []
+  }
+
+  private func copyTree(
+    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
+    _ group: inout ThrowingTaskGroup<Void, any Error>
+  ) async throws {
+    guard deferredSteps.reserveName(item.local) else { return deferredSteps.postponedItems.append(item) }
+    do {
+      let info =
+        if let known = item.info { known } else {
+          try await withErrorPath(item.remote.text) {
+            try await self.source.stat(item.remote.text, followsLink: item.isNamed && self.followsNamedLinks)
+          }
+        }
+      try await self.copy(item, info, &deferredSteps, &jobs, &group)
+    } catch {
+      try self.results.reportError(error)
+    }
+  }
+
+  /// Throws if the copy would replace a file or a symbolic link. Devices and pipes have no content to lose.
+  private static func requireNoFile(at item: Item) async throws {
+    let (local, isNamed) = (item.local, item.isNamed)
+    let kind = try? await LocalFile.onThread { try LocalFile.describe(local, followsLink: isNamed).kind }
+    guard kind == .file || kind == .symbolicLink else { return }
+    throw CommandFailure("\(local): the file exists, and was not replaced; choose another name, or use --replace")
+  }
+
+  private func copy(
+    _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
+    _ group: inout ThrowingTaskGroup<Void, any Error>
+  ) async throws {
+    let (remote, local) = (item.remote, item.local)
+    if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
+    switch info.type {
+    case .directory:
+      guard self.isRecursive else { throw CommandFailure("\(remote): this is a directory; use -r to copy it") }
+      // The user may have closed an existing directory, so it keeps its permissions.
+      let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local) }
+      deferredSteps.directories.append(Directory(path: local, info: info, isNew: isNew))
+      for entry in try await withErrorPath(remote.text, { try await self.source.entries(of: remote.text) }) {
+        let inside = Item(
+          remote: remote.appending(entry.name), local: LocalPath.join(local, entry.name), info: entry.info,
+          isNamed: false)
+        try await self.copyTree(inside, &deferredSteps, &jobs, &group)
+      }
+    case .symbolicLink:
+      let target = try await withErrorPath(remote.text) { try await self.source.readSymbolicLink(remote.text) }
+      try await LocalFile.onThread {
+        try LocalFile.makeSymbolicLink(local, to: target, CopiedAttributes(info), written: self.written)
+      }
+      self.results.add(local: local, remote: remote.text, info)
+    default:
+      if self.isRecursive, info.linkCount > 1 {
+        if let first = deferredSteps.hardLinkTargets[info.id] {
+          return deferredSteps.links.append(HardLink(remote: remote, info: info, local: local, first: first))
+        }
+        deferredSteps.hardLinkTargets[info.id] = local
+      }
+      let arrival = LocalWriteOptions(
+        isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
+      try await jobs.add(to: &group) {
+        do {
+          try await self.copyFile(remote, info, local, arrival)
+        } catch {
+          try self.results.reportError(error)
+        }
+      }
+    }
+  }
+
+  private func copyFile(
+    _ remote: RemotePath, _ info: FileInfo, _ local: String, _ arrival: LocalWriteOptions
+  ) async throws {
+    let copied = try await withErrorPath(remote.text) {
+      if info.size <= Self.singleRequestByteCountMax, let copied = try await self.copySmall(remote, local, arrival) {
+        return copied
+      }
+      return try await self.source.downloadFile(
+        remote.text, toFile: local, arrival, progress: self.progress.makeFileCallback())
+    }
+    self.progress.addFile()
+    self.results.add(local: local, remote: remote.text, copied)
+  }
+
+  /// Copies a small file in one piece. Returns nil, and writes nothing, if the file has grown meanwhile, or if this
+  /// would not be faster.
+  private func copySmall(
+    _ remote: RemotePath, _ local: String, _ arrival: LocalWriteOptions
+  ) async throws -> FileInfo? {
+    guard let file = try await self.source.readStart(of: remote.text, count: Int(Self.singleRequestByteCountMax)),
+      file.info.size == UInt64(file.bytes.count)
+    else { return nil }
+    try await LocalFile.onThread {
+      try LocalFile.writeWhole(file.bytes, to: local, CopiedAttributes(file.info), arrival)
+    }
+    self.progress.add(UInt64(file.bytes.count))
+    return file.info
+  }
+
+  /// Makes a hard link. If that fails, for example because the disk does not support links, copies the file again.
+  private func makeLink(_ link: HardLink) async throws {
+    do {
+      let isMade = try await LocalFile.onThread {
+        // The first copy may have failed, and the path may have another file.
+        guard self.written.contains(link.first) else { return false }
+        return try LocalFile.makeLinkIfSupported(link.local, to: link.first, written: self.written)
+      }
+      if isMade {
+        self.results.add(local: link.local, remote: link.remote.text, link.info)
+      } else {
+        let arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
+        try await self.copyFile(link.remote, link.info, link.local, arrival)
+      }
+    } catch {
+      try self.results.reportError(error)
+    }
+  }
+}

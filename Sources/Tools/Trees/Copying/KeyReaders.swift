@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeClient
+internal import BlocktreeSchema
+package import Trust
+
+extension Client {
+  /// Requires that a copy gives no further people access through the key of a directory above its new path. Processes
+  /// check renames themselves. This check is for copies, and covers the directories that the caller may see.
+  ///
+  /// - Throws: an error with the reason `moreReaders`.
+  func requireNoMoreReaders(from source: RemotePath, to destination: RemotePath) async throws {
+    let readers = await self.keyReaders(above: destination).subtracting(await self.keyReaders(above: source))
+    var people: [String] = []
+    for reader in readers.sorted() where !(await self.isProcess("\(reader)")) { people.append("\(reader)") }
+    guard !people.isEmpty else { return }
+    throw BlocktreeError(
+      code: .failedPrecondition, reason: .moreReaders,
+      message: "More principals have the key of the new directory, and could read the file.",
+      metadata: ["readers": people.prefix(16).joined(separator: ",")])
+  }
+
+  /// The principals with a readcap for the directory of a path, or for one above it.
+  private func keyReaders(above path: RemotePath) async -> Set<TreePath> {
+    var readers: Set<TreePath> = []
+    var names = path.names
+    while names.popLast() != nil {
+      guard let info = try? await self.stat("/" + names.joined(separator: "/")) else { continue }
+      readers.formUnion(info.readcaps.compactMap { try? TreePath(parsing: $0) })
+      if info.isCutOff { break }
+    }
+    return readers
+  }
+
+  private func isProcess(_ principal: String) async -> Bool {
+    guard let path = RemotePath(argument: principal), let info = try? await self.stat(principal, followsLink: false)
+    else { return false }
+    return (try? await self.principalKind(of: info.id, at: path)) == .process
+  }
+
+  /// The kind of principal that a credential file belongs to; nil if the file is not a valid credential.
+  package func principalKind(of id: BlocktreeClient.FileID, at path: RemotePath) async throws -> VerifiedCredential
+    .PrincipalKind?
+  {
+    guard let record = try await self.sectors(storing: id, at: path.text).readRecords([id]).first else { return nil }
+    let file = try? CredentialFile(bytes: Array(record.credential))
+    return try? file?.verifyAsOfIssue(with: ChainVerifier(root: self.profile.root)).credential.kind
+  }
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeClient
+
+/// An error, and the path that it concerns.
+package struct PathFailure: Error {
+  package let path: String
+  package let error: any Error
+  /// Whether the path was to be created. Then "not found" refers to its parent directory.
+  let concernsNewPath: Bool
+
+  package init(path: String, error: any Error, concernsNewPath: Bool = false) {
+    (self.path, self.error, self.concernsNewPath) = (path, error, concernsNewPath)
+  }
+
+  /// An error without the paths that were added to it.
+  package static func cause(of error: any Error) -> any Error {
+    (error as? Self).map { self.cause(of: $0.error) } ?? error
+  }
+}
+
+/// An error that this program itself has detected.
+package struct CommandFailure: Error {
+  package let message: String
+
+  package init(_ message: String) {
+    self.message = message
+  }
+}
+
+/// Runs `body`, and adds the path to its errors.
+package func withErrorPath<Result>(
+  _ path: String, isNew: Bool = false, _ body: () async throws -> Result
+) async throws -> Result {
+  do {
+    return try await body()
+  } catch let error as BlocktreeError where error.reason != .localFile {
+    throw PathFailure(path: path, error: error, concernsNewPath: isNew)
+  }
+}
+
+/// Describes an error and its remedy in one line.
+package enum ErrorText {
+  /// The text, with invisible characters escaped.
+  ///
+  /// - Parameters:
+  ///   - path: the file that the error concerns, unless the error names one itself.
+  ///   - isNew: whether the operation was to create it.
+  package static func sentence(for error: any Error, about path: String? = nil, isNew: Bool = false) -> String {
+    guard let path, !(error is PathFailure || error is CommandFailure || error is TrashError) else {
+      return Terminal.escaped(self.text(for: error))
+    }
+    return self.sentence(for: PathFailure(path: path, error: error, concernsNewPath: isNew))
+  }
+
+  package static func text(for error: any Error) -> String {
+    switch error {
+    case let failure as PathFailure
+    where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
+      "\(failure.path): its parent directory does not exist; 'btrpc mkdir -p' creates it"
+    case let failure as PathFailure: "\(failure.path): \(self.text(for: failure.error))"
+    case let failure as CommandFailure: failure.message
+    case let error as BlocktreeError: self.text(for: error)
+    case let error as TrashError: TrashText.text(for: error)
+    case is TreeRemoval.DelegatedDirectory: "it has a cluster of its own; run 'btrpc process drain' first"
+    case is CancellationError: "interrupted"
+    default: "\(error)"
+    }
+  }
+
+  private static func text(for error: BlocktreeError) -> String {
+    switch error.reason {
+    case .notFound where error.metadata["backup"] != nil:
+      "the backup \(error.metadata["backup"] ?? "") does not have it; to find one that does, use 'btrpc backup list "
+        + "TARGET PATH --versions'"
+    case .notFound: "the file does not exist"
+    case .fileChanged: "nothing was written, as the file has changed since it was read; read it again"
+    case .alreadyExists: "the name is taken; choose another name, or move the existing file away"
+    case .permissionDenied: "permission denied; ask the owner for access, or use another profile"
+    case .noSuchService: "nobody hosts the service there"
+    case .noSuchActor: "the actor does not exist any more: it has ended, or its process has restarted"
+    case .locked: "\(error.metadata["owner"] ?? "another client") has locked it"
+    case .fenced: "the lock was lost; nothing has been written since then"
+    case .mailboxFull: "too many messages wait for the service; try again in a moment"
+    case .messageExpired: "no answer came in time; the message may have been handled"
+    case .actorStopped:
+      "the program that hosts the service ended or was cut off before it answered; the message may have been handled"
+    case .messageRefused: "the service refused the message\(error.metadata["refusal"].map { ": \($0)" } ?? "")"
+    case .notDirectory: "this is not a directory"
+    case .isDirectory: "this is a directory"
+    case .notEmpty: "the directory is not empty"
+    case .loop: "too many symbolic links, or the directory would end up inside itself"
+    case .crossGeneration: "the two paths belong to different clusters; copy with 'btrpc get' and 'btrpc put' instead"
+    case .redirected where error.metadata["rule"] == nil:
+      "the processes of \(error.metadata["directory"] ?? "another directory") answer for this "
+        + "(\(error.metadata["processes"] ?? "")); choose one with --address"
+    case .redirected:
+      "the clusters of the domain redirect to each other in a loop (\(self.details(error))); tell their operators"
+    case .parentUnreachable:
+      "this needs the processes of \(error.metadata["directory"] ?? "a parent directory"), which the process cannot "
+        + "reach; files further down still work"
+    case .delegated:
+      "\(error.metadata["directory"] ?? "the directory") has a cluster of its own, and this is its last process; "
+        + "see 'btrpc process drain'"
+    case .moreReaders:
+      "\(error.metadata["readers"] ?? "more principals") could read it there, whatever its mode, as they have the key "
+        + "of the directory; to allow that, its owner can use --accept-readers"
+    case .formerPrincipal:
+      "this path belonged to a removed user, whose files and permissions a new user would inherit; use --replace to "
+        + "allow it, or choose another path"
+    case .wrongGeneration: "the file is stored by another cluster; name it by its path"
+    case .wrongType: "this cannot be done to a file of this type"
+    case .invalidPath: "this is not a valid path: \(self.pathRuleText(error.metadata["rule"]))"
+    case .noSpace where error.metadata["trash_bytes"] != nil:
+      "the disk of the process is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
+        + "empty' makes room"
+    case .noSpace: "the disk of the process is full; make room on it, and try again"
+    case .limitReached where error.isNameTooLongForTrash:
+      "its name is too long for the trash; 'btrpc rm --permanent' removes it for good"
+    case .limitReached where error.exceededSpaceLimit != nil: Self.spaceLimitText(error)
+    case .limitReached where error.isMoveBetweenSpaceLimits:
+      "a directory with more than \(error.metadata["limit"] ?? "4096") files cannot move into or out of a limit on space; "
+        + "copy it, and remove the original"
+    case .busy: "the process is busy; try again"
+    case .dataLoss where error.metadata["backup"] != nil:
+      "it is damaged in the backup (\(self.details(error))); choose another one with --at or --id"
+    case .dataLoss: "the stored data is damaged (\(self.details(error))); restore it from a copy"
+    case .peerUnreachable where error.metadata["dns"] != nil: error.message
+    case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc process list' shows all processes"
+    case .peerUnreachable: "\(error.message); is the process running there, and is the address right?"
+    case .peerNotTrusted: "\(error.message); does the address belong to a process of this domain?"
+    case .notLeader: "the cluster has no leader at the moment; check that most of its processes run, and try again"
+    case .staleIncarnation:
+      "the process belongs to the cluster as it was before a recovery; use another process"
+    case .processNeeded:
+      "the cluster needs this process now, as other processes do not run; see 'btrpc cluster status'"
+    case .lastProcess:
+      "this is the only process that stores the domain; add another process first"
+    case .operationReused: "another request, or other data, was stored with this operation id; run it again"
+    case .operationTooOld, .sessionUnknown: "the result is unknown; check, and run it again if necessary"
+    case .credentialRefused:
+      "the process refuses your credential: it was replaced or removed, or has expired; ask for a new one"
+    case .noBackups: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
+    case .localFile, .profile: error.message
+    case .noKey where error.metadata["path"] != nil: error.message
+    case .noKey: "the processes there have no key for this: the directory is cut off from them, or has a new key"
+    case .generationFrozen: "this is being moved to another cluster; try again in a moment"
+    case .drainRefused: Self.drainRefusal(error.metadata["cause"], error.metadata["processes"])
+    case .backupDamaged:
+      "\(error.metadata["path"] ?? "") is not a complete backup: \(BackupFault.sentence(of: error))"
+    default: self.fallback(error)
+    }
+  }
+
+  private static func sizeOrPlaceholder(_ byteCount: String?) -> String {
+    byteCount.flatMap { UInt64($0) }.map { "\(Format.size($0))B" } ?? "something"
+  }
+
+  private static func spaceLimitText(_ error: BlocktreeError) -> String {
+    let limit = Self.sizeOrPlaceholder(error.metadata["limit"])
+    return switch error.exceededSpaceLimit {
+    case .owner(let path)?: "the limit of \(limit) for files of \(path) is reached; remove some of them, and try again"
+    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, and try again"
+    case nil: "a limit on space is reached"
+    }
+  }
+
+  private static func drainRefusal(_ cause: String?, _ processes: String?) -> String {
+    switch cause {
+    case "NOT_DELEGATED":
+      "the directory has no cluster of its own; to remove processes that are still in it, use 'btrpc process remove'"
+    // Earlier releases also report NESTED if a subdirectory has only credentials of processes left.
+    case "NESTED":
+      "a directory below it has processes of its own; drain that directory first, and then remove its processes with "
+        + "'btrpc process remove'; see 'btrpc process list'"
+    case "PROCESSES":
+      "processes below it must be removed first: "
+        + (processes ?? "").split(separator: ",").map { "'btrpc process remove \(ShellWord.quoted(String($0)))'" }
+        .joined(separator: ", ")
+    case "NO_KEY":
+      "it is cut off from its parent directory, whose processes cannot read it; join it again first, with 'btrpc grant "
+        + "--parent'"
+    case "SECTOR_SIZE":
+      "the cluster above it has another sector size, and cannot take its data over; move its files with 'btrpc mv'"
+    case "UNDER_WAY": "it, or a directory below it, is being taken back from its cluster; see 'btrpc tasks'"
+    case "FINISHING": "it is about to finish, and cannot be cancelled any more"
+    default: "the directory cannot be taken back from its cluster (\(cause ?? "the reason is unknown"))"
+    }
+  }
+
+  private static func fallback(_ error: BlocktreeError) -> String {
+    let details = error.metadata.isEmpty && error.reason == nil ? "" : " (\(self.details(error)))"
+    let message = error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
+    return switch error.code {
+    case .deadlineExceeded:
+      "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; a change may have been made all "
+        + "the same; see --timeout, and 'btrpc cluster status' for failed processes"
+    case .unimplemented: "the process does not know this call; is it older than this program?"
+    case .unavailable: "the process does not answer: \(message)\(details); try again"
+    case .internalError, .unknown: "the process failed: \(message)\(details); see its log"
+    default: "\(message)\(details)"
+    }
+  }
+
+  private static func details(_ error: BlocktreeError) -> String {
+    let pairs = error.metadata.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
+    return ([error.reason?.rawValue].compactMap { $0 } + pairs).joined(separator: ", ")
+  }
+
+  /// Why a member did not report its state.
+  package static func missingStatusText(for error: BlocktreeError) -> String {
+    switch error.code {
+    case .deadlineExceeded: "it does not answer"
+    case .unimplemented: "it has no store yet, or is older than this program"
+    default: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
+    }
+  }
+
+  static func pathRuleText(_ rule: String?) -> String {
+    switch rule {
+    case "empty": "it is empty"
+    case "notAbsolute": "it must begin with /"
+    case "emptyComponent": "a name in it is empty"
+    case "dotComponent": "names . and .. are not allowed"
+    case "nul": "it contains a NUL byte"
+    case "componentTooLong": "a name in it is longer than 255 bytes"
+    case "pathTooLong": "it is longer than 4096 bytes"
+    case "notUTF8": "it is not UTF-8"
+    case "invalidDomain", "invalidURI": "it is not of the form bt://DOMAIN/PATH"
+    case "otherDomain": "it is not in the profile's domain"
+    default: rule ?? "it breaks a rule"
+    }
+  }
+}

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeClient
+internal import Trust
+
+/// The sentences about the trash that the commands and the page share.
+package enum TrashText {
+  package static let changed: String =
+    "the content has changed since it went to the trash, through another name or a program that had the file open"
+
+  /// The most paths that get a line of their own for the same cause.
+  private static let lineCountMax: Int = 20
+
+  package static let units: [Character: UInt32] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+
+  /// Such as `30d`. Uses the largest unit of which the time is a whole multiple.
+  package static func retention(_ seconds: UInt32) -> String {
+    for (unit, length) in Self.units.sorted(by: { $0.value > $1.value }) where seconds % length == 0 {
+      return "\(seconds / length)\(unit)"
+    }
+    return "\(seconds)s"
+  }
+
+  package static func name(of kind: TrashItem.Kind) -> String {
+    switch kind {
+    case .removed: "removed"
+    case .version: "version"
+    default: "unknown"
+    }
+  }
+
+  package static func summary(of report: RestoreReport, at target: RemotePath) -> String {
+    let (time, items) = (Format.time(report.removed), Self.items(report.itemCount))
+    guard let file = report.file else { return "restored \(items) in \(target), removed at \(time)" }
+    if file.isVersion { return "restored \(target), a former version that was replaced at \(time)" }
+    if !report.failures.isEmpty { return "restored only a part of \(target), removed at \(time)" }
+    return "restored \(target), removed at \(time)" + (report.itemCount == 0 ? "" : ", and \(items) in it")
+  }
+
+  /// The parts of a restore that failed, or that the user may not expect.
+  package static func notes(on report: RestoreReport) -> [String] {
+    let path = report.path
+    var notes = Self.lines(for: report.failures.keys) { path in
+      let cause = report.failures[path].map { ErrorText.text(for: $0) } ?? ""
+      return report.failures[path] is BlocktreeError ? "\(path): this stays in the trash: \(cause)" : cause
+    }
+    notes += Self.lines(for: report.changed) { "\($0): \(Self.changed)" }
+    notes += Self.lines(for: report.hidden) { "\($0): any files in its trash stay there, as you may not see them" }
+    if report.isMoreClosed {
+      notes.append(
+        "\(path): fewer users have access than before (mode \(report.info.mode)); its owner can open it with "
+          + "'btrpc chmod' or 'btrpc grant'")
+    }
+    if report.hasOtherOwner { notes.append("\(path): it now belongs to \(report.info.owner)") }
+    if report.isCopy, report.file?.isVersion != true {
+      notes.append("\(path): this is a copy; any former versions stay in the trash at the old place")
+    }
+    if let last = report.remaining.last {
+      notes.append(
+        "\(path): the trash still has \(Self.items(report.remaining.count)) from other removals or with taken names, "
+          + "such as \(last.originalPath); see 'btrpc trash list', and 'btrpc trash restore --since'")
+    }
+    return notes
+  }
+
+  package static func notes(afterEmptying found: TrashSearch.Findings) -> [String] {
+    let unsearched = Self.lines(for: found.unsearched.keys) { path in
+      guard let error = found.unsearched[path], error.reason != .permissionDenied else {
+        return "\(path): its trash was not emptied; only users who may remove files from there can do that"
+      }
+      return "\(path): its trash was not emptied: \(ErrorText.text(for: error as any Error))"
+    }
+    return unsearched
+      + Self.lines(for: found.partlySearched) {
+        "\($0): any files of other users stay in its trash, as the directory is sticky; its owner can delete them"
+      }
+  }
+
+  package static func note(onOthers found: FileVersions) -> String? {
+    if found.others.isEmpty { return nil }
+    return "the trash has \(Self.items(found.others.count)) of other files with this name; see 'btrpc trash list "
+      + "\(ShellWord.quoted(found.path.description))'"
+  }
+
+  package static func text(for error: TrashError) -> String {
+    switch error {
+    case .notInTrash(let path): "\(path): this is not in the trash; see 'btrpc trash list'"
+    case .unknownID(let path, let id): "\(path): the trash has nothing with the id \(id) for it; see 'btrpc trash list'"
+    case .hidden(let path, let directory):
+      "\(path): only users who may remove files from \(directory) can see and restore removed files and former "
+        + "versions there; ask its owner, or use another profile"
+    case .removedWithDirectory(let path, let directory):
+      "\(path): this was removed together with \(directory); restore that directory, or use 'btrpc trash restore --to'"
+    case .onlyEarlierRemovals(let path):
+      "\(path): nothing was restored, as the directory was restored or changed after the last removal; see 'btrpc "
+        + "trash list', and choose a time with 'btrpc trash restore --since'"
+    case .nameTaken(let path):
+      "\(path): nothing was restored, as the name is taken; name another path with --to, or replace the present file "
+        + "with 'btrpc versions --restore ID'"
+    case .parentMissing(let path):
+      "\(path): its parent directory does not exist; restore that first, or name another path with --to"
+    case .gone(let path): "\(path): the item has just left the trash: it was deleted, moved or restored"
+    case .cannotExchange(let path):
+      "\(path): nothing was restored, as the process runs an earlier release; upgrade it, or name another path with --to"
+    case .interrupted(let path, let cause):
+      "\(path): only a part was restored: \(ErrorText.text(for: cause)); restore it again for the rest"
+    }
+  }
+
+  private static func items(_ count: Int) -> String { count == 1 ? "1 item" : "\(count) items" }
+
+  private static func lines(for paths: some Collection<TreePath>, _ line: (TreePath) -> String) -> [String] {
+    let more = paths.count - Self.lineCountMax
+    return paths.sorted().prefix(Self.lineCountMax).map(line) + (more > 0 ? ["and \(more) more like these"] : [])
+  }
+}

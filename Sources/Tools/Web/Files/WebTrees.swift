@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trust
+internal import Trees
+internal import BlocktreeClient
+internal import Synchronization
+
+/// Moves, copies and removes trees for the page and for WebDAV.
+struct WebTrees: Sendable {
+  let client: Client
+  let note: @Sendable (String) -> Void
+
+  var trashCopier: CrossClusterRestore { CrossClusterRestore(client: self.client, note: self.note) }
+
+  func move(_ path: String, to newPath: String, replaces: Bool) async throws {
+    _ = try await self.mover(replaces).run(RemotePath(text: path), to: RemotePath(text: newPath), acceptsReaders: false)
+  }
+
+  func copy(_ path: String, to newPath: String, replaces: Bool) async throws {
+    try await self.mover(replaces).copyOnly(RemotePath(text: path), to: RemotePath(text: newPath))
+  }
+
+  /// WebDAV clients save a file by renaming a new one to the old name, and set no modes. So the new file inherits the
+  /// access rules of the old one.
+  private func mover(_ replaces: Bool) -> CrossClusterMove {
+    CrossClusterMove(client: self.client, replaces: replaces, inheriting: .all, note: self.note)
+  }
+
+  /// Removes as much as possible, and returns the first failure.
+  func remove(_ path: WebPath, isPermanent: Bool, progress: Jobs.Progress? = nil) async -> PathFailure? {
+    let first = Mutex<PathFailure?>(nil)
+    let removal = TreeRemoval(self.client, isPermanent: isPermanent, taskCountMax: 16) { step in
+      if !isPermanent {
+        try await ShorteningRemoval(client: self.client).discard(step.path, step.kind, withContents: step.withContents)
+      } else if try await self.client.removeWithVersions(step.path.text, step.kind) != nil {
+        throw CommandFailure(TreeRemoval.keptDirectoryText)
+      }
+      progress?.add()
+      return nil
+    } report: { failure in
+      first.withLock { $0 = $0 ?? failure }
+    }
+    do { _ = try await removal.run(RemotePath(text: path.text), directories: .all) } catch {
+      let place: String = (error as? TreeRemoval.DelegatedDirectory)?.path.text ?? path.text
+      return error as? PathFailure ?? PathFailure(path: place, error: error)
+    }
+    return first.withLock { $0 }
+  }
+}
