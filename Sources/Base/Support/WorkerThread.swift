@@ -9,6 +9,13 @@ package enum WorkerThread {
     init(_ body: @escaping @Sendable () -> Void) { self.body = body }
   }
 
+  /// Runs `body` on a new thread, or on this one if no thread can be started.
+  package static func run<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
+    await withCheckedContinuation { continuation in
+      if !Self.start({ continuation.resume(returning: body()) }) { continuation.resume(returning: body()) }
+    }
+  }
+
   /// Returns false if the system cannot start another thread.
   package static func start(_ body: @escaping @Sendable () -> Void) -> Bool {
     var attributes = pthread_attr_t()

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// A path in a certain domain: `bt://<domain id>/a/b`.
 ///
 /// The canonical text, which certificates carry, is a URI. Bytes that RFC 3986 calls unreserved (letters, digits, `-`,
@@ -33,7 +35,8 @@ package struct DomainPath: Hashable, Comparable, Sendable, CustomStringConvertib
     }
     var components: [PathComponent] = []
     for part in encoded.dropFirst().split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false) {
-      components.append(try PathComponent(bytes: Self.decode(part)))
+      guard let name = percentDecoded(part) else { throw .invalidURI }
+      components.append(try PathComponent(bytes: name))
     }
     self.path = try TreePath(components)
   }
@@ -76,30 +79,6 @@ package struct DomainPath: Hashable, Comparable, Sendable, CustomStringConvertib
       UInt8(ascii: "~"):
       true
     default: false
-    }
-  }
-
-  private static func decode(_ text: ArraySlice<UInt8>) throws(PathError) -> [UInt8] {
-    var bytes: [UInt8] = []
-    var rest = text
-    while let byte = rest.popFirst() {
-      if byte == UInt8(ascii: "%") {
-        guard let high = rest.popFirst().flatMap(self.digit), let low = rest.popFirst().flatMap(self.digit)
-        else { throw .invalidURI }
-        bytes.append(high << 4 | low)
-      } else {
-        bytes.append(byte)
-      }
-    }
-    return bytes
-  }
-
-  private static func digit(_ character: UInt8) -> UInt8? {
-    switch character {
-    case UInt8(ascii: "0")...UInt8(ascii: "9"): character - UInt8(ascii: "0")
-    case UInt8(ascii: "a")...UInt8(ascii: "f"): character - UInt8(ascii: "a") + 10
-    case UInt8(ascii: "A")...UInt8(ascii: "F"): character - UInt8(ascii: "A") + 10
-    default: nil
     }
   }
 }

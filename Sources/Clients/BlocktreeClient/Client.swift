@@ -69,21 +69,8 @@ package func withClient<Result>(
 }
 
 private func withClient<Result>(_ client: Client, _ body: (Client) async throws -> Result) async throws -> Result {
-  try await withThrowingTaskGroup(of: Void.self) { group in
-    group.addTask { await client.run() }
-    let result: Result
-    do {
-      result = try await body(client)
-    } catch {
-      group.cancelAll()
-      throw error
-    }
-    client.core.beginGracefulShutdown()
-    group.addTask { try? await Task.sleep(for: .seconds(1)) }
-    _ = await group.nextResult()
-    group.cancelAll()
-    return result
-  }
+  try await withSession(
+    run: { await client.run() }, close: { client.core.beginGracefulShutdown() }, { try await body(client) })
 }
 
 /// A client of one domain. Create it with ``withClient(_:configuration:_:)``, or create it yourself and run it as a

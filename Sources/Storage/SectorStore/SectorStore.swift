@@ -304,11 +304,7 @@ package final class SectorStore: Sendable {
   /// error that had stopped the store before, or that kept the checkpoint from being written. Always releases the
   /// directory.
   package func close() async throws(StoreError) {
-    let result: Result<Void, StoreError> = await withCheckedContinuation { continuation in
-      let isStarted = WorkerThread.start { continuation.resume(returning: self.end(.closing)) }
-      if !isStarted { continuation.resume(returning: self.end(.closing)) }
-    }
-    try result.get()
+    try await WorkerThread.run { self.end(.closing) }.get()
   }
 
   /// Stops like a crash, without a checkpoint. Changes in the queue are refused. Blocks until all threads have ended.

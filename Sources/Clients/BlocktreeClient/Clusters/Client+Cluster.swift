@@ -2,7 +2,6 @@
 
 public import BlocktreeSchema
 internal import GRPCCore
-internal import Links
 internal import NIOPosix
 internal import Support
 internal import SwiftProtobuf

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
-internal import Links
 internal import Support
 private import Synchronization
 package import Transport

@@ -2,7 +2,6 @@
 
 internal import NIOCore
 internal import NIOPosix
-private import Synchronization
 internal import Transport
 internal import Trust
 
@@ -73,7 +72,7 @@ package struct PortForwarder: Sendable {
     }
     defer {
       listener.close(promise: nil)
-      accepted.closeAll()
+      for channel in accepted.stopAdding() { channel.close(promise: nil) }
     }
     let address = listener.localAddress
     let open = Port(
@@ -138,40 +137,4 @@ package struct PortForwarder: Sendable {
 
   private static let tooManyConnections = BlocktreeError(
     code: .resourceExhausted, reason: .limitReached, message: "\(connectionCountMax) connections are open already")
-}
-
-/// The open accepted connections, which are limited in number and closed together.
-private final class OpenChannels: Sendable {
-  private struct State {
-    var channels: [ObjectIdentifier: any Channel] = [:]
-    var isClosed = false
-  }
-
-  private let countMax: Int
-  private let state = Mutex(State())
-
-  init(countMax: Int) { self.countMax = countMax }
-
-  /// - Returns: false if the limit is reached, or if the port is closing.
-  func add(_ channel: any Channel) -> Bool {
-    let isAdded = self.state.withLock { state in
-      guard !state.isClosed, state.channels.count < self.countMax else { return false }
-      state.channels[ObjectIdentifier(channel)] = channel
-      return true
-    }
-    if isAdded {
-      channel.closeFuture.whenComplete { _ in
-        self.state.withLock { _ = $0.channels.removeValue(forKey: ObjectIdentifier(channel)) }
-      }
-    }
-    return isAdded
-  }
-
-  func closeAll() {
-    let channels = self.state.withLock { state in
-      state.isClosed = true
-      return Array(state.channels.values)
-    }
-    for channel in channels { channel.close(promise: nil) }
-  }
 }

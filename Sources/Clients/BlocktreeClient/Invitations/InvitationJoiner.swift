@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
-internal import Links
 internal import NIOPosix
 internal import Support
 internal import SwiftProtobuf

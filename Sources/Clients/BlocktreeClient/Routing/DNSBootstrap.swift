@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Links
 internal import Resolver
 internal import Support
 private import Synchronization

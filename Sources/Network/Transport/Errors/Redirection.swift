@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 package import Trust
 
 /// Says that processes of another directory serve a path: the content of an error with the reason REDIRECTED.
@@ -29,13 +30,8 @@ package struct Redirection: Hashable, Sendable {
   ) {
     self.directory = directory
     self.processes = Array(processes.lazy.filter { $0.path.parent == directory }.prefix(Self.processCountMax))
-    self.lifetime = .milliseconds(Self.milliseconds(min(max(lifetime, .zero), Self.lifetimeMax)))
+    self.lifetime = .milliseconds(min(max(lifetime, .zero), Self.lifetimeMax).wholeMilliseconds)
     self.resolvedPath = path
-  }
-
-  private static func milliseconds(_ duration: Duration) -> Int64 {
-    let (seconds, attoseconds) = duration.components
-    return seconds * 1_000 + attoseconds / 1_000_000_000_000_000
   }
 }
 
@@ -48,7 +44,7 @@ extension Redirection {
   /// processes are left out, and the last addresses of the process before them. Directory and path are always included.
   package var metadata: [String: String] {
     var metadata = [
-      "directory": "\(self.directory)", "lifetime_ms": "\(Self.milliseconds(self.lifetime))", "processes": "",
+      "directory": "\(self.directory)", "lifetime_ms": "\(self.lifetime.wholeMilliseconds)", "processes": "",
     ]
     if let resolvedPath { metadata["path"] = "\(resolvedPath)" }
     metadata["processes"] = self.encodedProcesses(beside: StatusSizeLimit.byteCount(metadata))
@@ -130,7 +126,7 @@ extension Redirection {
   }
 
   private static func parseProcess(_ text: Substring.UTF8View) -> KnownProcess? {
-    guard let equals = text.firstIndex(of: UInt8(ascii: "=")), let bytes = self.unescaped(text[..<equals]),
+    guard let equals = text.firstIndex(of: UInt8(ascii: "=")), let bytes = percentDecoded(text[..<equals]),
       let path = try? TreePath(parsing: bytes)
     else { return nil }
     let list = text[text.index(after: equals)...]
@@ -144,31 +140,5 @@ extension Redirection {
       addresses.append(address)
     }
     return KnownProcess(path: path, addresses: addresses)
-  }
-
-  /// Decodes percent escapes. Returns nil when a percent sign is not followed by two hexadecimal digits.
-  private static func unescaped(_ text: Substring.UTF8View) -> [UInt8]? {
-    var bytes: [UInt8] = []
-    var rest = text
-    while let byte = rest.popFirst() {
-      guard byte == UInt8(ascii: "%") else {
-        bytes.append(byte)
-        continue
-      }
-      guard let high = rest.popFirst().flatMap(self.hexValue), let low = rest.popFirst().flatMap(self.hexValue) else {
-        return nil
-      }
-      bytes.append(high << 4 | low)
-    }
-    return bytes
-  }
-
-  private static func hexValue(_ byte: UInt8) -> UInt8? {
-    switch byte {
-    case UInt8(ascii: "0")...UInt8(ascii: "9"): byte - UInt8(ascii: "0")
-    case UInt8(ascii: "a")...UInt8(ascii: "f"): byte - UInt8(ascii: "a") + 10
-    case UInt8(ascii: "A")...UInt8(ascii: "F"): byte - UInt8(ascii: "A") + 10
-    default: nil
-    }
   }
 }

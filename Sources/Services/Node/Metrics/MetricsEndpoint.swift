@@ -5,7 +5,6 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 internal import ServiceLifecycle
-private import Synchronization
 internal import Telemetry
 internal import Transport
 
@@ -33,7 +32,7 @@ struct MetricsEndpoint: ServiceLifecycle.Service {
 
   /// Throws when it cannot listen on the address.
   func run() async throws {
-    let connections = MetricsEndpointConnections()
+    let connections = OpenChannels(countMax: Limits.connectionsMax)
     let server: any Channel
     do {
       server = try await self.bootstrap(connections).bind(host: self.listen.host, port: Int(self.listen.port)).get()
@@ -48,17 +47,17 @@ struct MetricsEndpoint: ServiceLifecycle.Service {
     }
     try? await gracefulShutdown()
     try? await server.close()
-    await connections.closeAll()
+    for channel in connections.stopAdding() { try? await channel.close() }
   }
 
-  private func bootstrap(_ connections: MetricsEndpointConnections) -> ServerBootstrap {
+  private func bootstrap(_ connections: OpenChannels) -> ServerBootstrap {
     ServerBootstrap(group: self.eventLoops)
       .serverChannelOption(.backlog, value: Limits.backlog)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
       .childChannelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           // An error in the initializer closes the channel.
-          guard connections.admit(channel) else { throw ChannelError.eof }
+          guard connections.add(channel) else { throw ChannelError.eof }
           var limits = NIOHTTPDecoderLimitConfiguration()
           limits.maxHeaderFieldSize = Limits.requestByteCountMax
           limits.maxHeaderListSize = Limits.requestByteCountMax
@@ -85,38 +84,6 @@ struct MetricsEndpoint: ServiceLifecycle.Service {
   static func isLoopback(_ address: SocketAddress) -> Bool {
     guard let host = address.ipAddress else { return false }
     return address.protocol == .inet ? host.hasPrefix("127.") : host == "::1"
-  }
-}
-
-/// The open connections to the metrics endpoint.
-private final class MetricsEndpointConnections: Sendable {
-  private struct State {
-    var channels: [ObjectIdentifier: any Channel] = [:]
-    var isClosed = false
-  }
-
-  private let state = Mutex(State())
-
-  /// Returns false when there are too many connections, or the endpoint is closing.
-  func admit(_ channel: any Channel) -> Bool {
-    let id = ObjectIdentifier(channel)
-    let isAdmitted = self.state.withLock { state in
-      guard !state.isClosed, state.channels.count < MetricsEndpoint.Limits.connectionsMax else { return false }
-      state.channels[id] = channel
-      return true
-    }
-    if isAdmitted {
-      channel.closeFuture.whenComplete { _ in _ = self.state.withLock { $0.channels.removeValue(forKey: id) } }
-    }
-    return isAdmitted
-  }
-
-  func closeAll() async {
-    let channels = self.state.withLock { state in
-      state.isClosed = true
-      return Array(state.channels.values)
-    }
-    for channel in channels { try? await channel.close() }
   }
 }
 

@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Inodes
-internal import Links
 internal import Sectors
 internal import Support
 private import Synchronization
