@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
+internal import Support
 private import Synchronization
 package import Transport
 package import Trust

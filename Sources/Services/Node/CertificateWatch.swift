@@ -3,6 +3,7 @@
 internal import FoundationEssentials
 internal import Logging
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 

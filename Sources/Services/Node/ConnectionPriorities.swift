@@ -2,7 +2,6 @@
 
 internal import Filesystem
 internal import Sectors
-internal import ServiceLifecycle
 private import Synchronization
 internal import Transport
 internal import Trust
@@ -42,21 +41,5 @@ final class ConnectionPriorities: Sendable {
   func refreshDirectoryOwners() async {
     let owners = await self.findDirectoryOwners()
     if !owners.isEmpty { self.homeAndRootOwners.withLock { $0 = owners } }
-  }
-}
-
-/// Keeps the owners in ``ConnectionPriorities`` up to date.
-struct AdmissionPriorityUpdater: ServiceLifecycle.Service {
-  let admissionPriorities: ConnectionPriorities
-
-  private static let interval = Duration.seconds(2)
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      while !Task.isCancelled {
-        await self.admissionPriorities.refreshDirectoryOwners()
-        try? await ProcessWideTimer.next(every: Self.interval)
-      }
-    }
   }
 }

@@ -58,16 +58,7 @@ extension Node {
         hardState: {
           // Stop the member before its state is read: it must not vote or acknowledge afterwards, because the new store
           // would not know. Stopping waits for a thread.
-          await withCheckedContinuation { continuation in
-            let isStarted = WorkerThread.start {
-              cluster.replica.stop()
-              continuation.resume()
-            }
-            if !isStarted {
-              cluster.replica.stop()
-              continuation.resume()
-            }
-          }
+          await WorkerThread.run { cluster.replica.stop() }
           let state = cluster.replica.hardState
           return LogTermAndVote(term: state.term.rawValue, vote: state.vote?.rawValue)
         }),

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Filesystem
 internal import Inodes
 internal import Logging
+internal import Relay
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -28,7 +31,7 @@ extension Node {
       services.append(deadline)
     }
     services += self.metricsServices(server)
-    if let member { services.append(MemberConnectionService(connections: member.connections)) }
+    if let member { services.append(BackgroundJob(name: "MemberConnectionService") { await member.connections.run() }) }
     if let clients { services += self.credentialMonitoringServices(clients, server) }
     // A process that waits for a store needs this, too: perhaps its present credential is the reason.
     services.append(
@@ -47,9 +50,21 @@ extension Node {
           advertisedAddresses: server.dialableAddresses, logger: self.logger))
       if let member { services.append(LeadershipHandover(replica: member.sectors.replica)) }
       // The streams of messages must end before the server waits for open calls.
-      services.append(MessageHubService(hub: clients.hub))
+      services.append(
+        BackgroundJob(name: "MessageHubService") {
+          await clients.hub.waitUntilEnding()
+        } end: {
+          await clients.hub.end()
+        })
       // This is one of the first services to end, because releasing locks needs the earlier ones.
-      if let openFiles = clients.openFiles { services.append(OpenFileService(files: openFiles)) }
+      if let openFiles = clients.openFiles {
+        services.append(
+          BackgroundJob(name: "OpenFileService") {
+            await openFiles.run()
+          } end: {
+            await openFiles.end()
+          })
+      }
     }
     // The last to start, and so the first to end.
     return services + [ShutdownWatch(end: context.end, deadline: deadline)]
@@ -78,7 +93,11 @@ extension Node {
         own: own, pool: network.pool, knownProcesses: network.knownProcesses,
         hasLeader: { [replica = server.components.member?.sectors.replica] in replica?.leader != nil },
         logger: self.logger),
-      AdmissionPriorityUpdater(admissionPriorities: clients.admissionPriorities),
+      BackgroundJob(name: "AdmissionPriorityUpdater") {
+        await PeriodicJob.run(every: .seconds(2), startsAtOnce: true) { _ in
+          await clients.admissionPriorities.refreshDirectoryOwners()
+        }
+      },
       RevokedConnectionCleanup(
         connections: server.transport.connections, reverseConnections: network.links.reverseConnections,
         revocationCheck: clients.discovery.revocation,
@@ -97,8 +116,9 @@ extension Node {
         identity: { MemberIdentity(of: cluster, run) }, addressesToCheck: member.ownAddresses,
         listeningTransport: server.transport,
         logger: self.logger),
-      StaleLockCleanup(cluster: cluster), AbandonedUploadCleanup(cluster: cluster, logger: self.logger),
-      QuotaCounting(cluster: cluster),
+      StaleLockCleanup(cluster: cluster, logger: self.logger),
+      AbandonedUploadCleanup(cluster: cluster, logger: self.logger),
+      BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting() },
       FormerCredentialKeeper(
         cluster: cluster,
         file: FormerCredentialListFile(
@@ -113,7 +133,8 @@ extension Node {
     if let filesystem = member.filesystem {
       services += [
         MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, logger: self.logger),
-        BackgroundTaskService(filesystem: filesystem), TrashCleanup(filesystem: filesystem, logger: self.logger),
+        BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks() },
+        TrashCleanup(filesystem: filesystem, logger: self.logger),
       ]
     }
     return services
@@ -157,12 +178,12 @@ extension Node {
     // Dependencies first: services are shut down in the opposite order. After any failure, the others also end in
     // order.
     var configuration = ServiceGroupConfiguration(
-      services: ([SharedTimerService()] + services).map {
+      services: ([BackgroundJob(name: "SharedTimerService") { await ProcessWideTimer.run() }] + services).map {
         .init(
           service: $0, successTerminationBehavior: .gracefullyShutdownGroup,
           failureTerminationBehavior: .gracefullyShutdownGroup,
           // The default name lists all fields of the service by reflection, which slows down the start.
-          serviceName: String(describing: type(of: $0)))
+          serviceName: ($0 as? BackgroundJob)?.name ?? String(describing: type(of: $0)))
       },
       logger: self.logger.atLeast(.warning))
     // Calls and waits for commits are ended when the grace time is over. This limit is only for unexpected delays.

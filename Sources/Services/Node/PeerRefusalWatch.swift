@@ -4,6 +4,7 @@ internal import BlocktreeClient
 internal import Links
 internal import Logging
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -61,10 +62,9 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
   }
 
   func run() async throws {
-    try? await cancelWhenGracefulShutdown {
+    await cancelWhenGracefulShutdown {
       var standing = AcceptanceTracker()
-      while true {
-        try await ProcessWideTimer.next(every: Self.interval)
+      await PeriodicJob.run(every: Self.interval) { _ in
         let answer =
           if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
         self.logChange(standing.record(answer))

@@ -8,6 +8,7 @@ internal import Logging
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust

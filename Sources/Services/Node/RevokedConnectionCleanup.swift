@@ -4,6 +4,7 @@ internal import Discovery
 internal import Links
 internal import Logging
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -21,11 +22,8 @@ struct RevokedConnectionCleanup: ServiceLifecycle.Service {
   private static let interval = Duration.seconds(1)
 
   func run() async throws {
-    try? await cancelWhenGracefulShutdown {
-      while true {
-        try await ProcessWideTimer.next(every: Self.interval)
-        self.closeRevokedConnections()
-      }
+    await cancelWhenGracefulShutdown {
+      await PeriodicJob.run(every: Self.interval) { _ in self.closeRevokedConnections() }
     }
   }
 

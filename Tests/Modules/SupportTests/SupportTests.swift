@@ -52,6 +52,22 @@ struct SupportTests {
     #expect(backoff.pause == .seconds(1))
   }
 
+  @Test("A periodic job continues after failures, and logs a repeated one once")
+  func periodicJob() async {
+    let task = Task {
+      var (roundCount, logged) = (0, [Int]())
+      await PeriodicJob.run(every: .zero) {
+        roundCount += 1
+        if roundCount == 5 { withUnsafeCurrentTask { $0?.cancel() } }
+        if roundCount != 3 { throw Failure(code: roundCount == 5 ? EINTR : EIO) }
+      } logFailure: { _ in
+        logged.append(roundCount)
+      }
+      return logged
+    }
+    #expect(await task.value == [1, 4])
+  }
+
   @Test("A durable file is private, and leaves no temporary file, also after a failure")
   func durableFile() throws {
     let scratch = try Scratch()

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 public import Synchronization
 
 /// Sends many operations over one long-lived stream, with many in flight and many in one message. Each message carries

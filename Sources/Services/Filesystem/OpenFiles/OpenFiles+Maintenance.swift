@@ -3,6 +3,7 @@
 internal import Actors
 internal import Inodes
 internal import Sectors
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust
@@ -177,15 +178,7 @@ extension OpenFiles {
   private static func withRenewalTimeout<Value: Sendable>(_ body: @escaping @Sendable () async -> Value?) async
     -> Value?
   {
-    await withTaskGroup(of: Value?.self) { group in
-      group.addTask { await body() }
-      group.addTask {
-        try? await Task.sleep(for: OpenFileLimits.lockRenewalTimeout)
-        return nil
-      }
-      defer { group.cancelAll() }
-      return await group.next() ?? nil
-    }
+    try? await withTimeout(OpenFileLimits.lockRenewalTimeout) { await body() }
   }
 
   private func checkOwners(of files: [OpenFile], at process: String) async {

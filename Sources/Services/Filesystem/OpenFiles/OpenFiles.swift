@@ -3,6 +3,7 @@
 package import Actors
 package import Inodes
 package import Sectors
+internal import Support
 internal import Synchronization
 internal import Transport
 package import Trust
@@ -408,12 +409,7 @@ package final class OpenFiles: Sendable {
       return Array(state.entries.values)
     }
     if entries.isEmpty { return }
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { await self.close(entries, duringShutdown: true) }
-      group.addTask { try? await Task.sleep(for: Self.shutdownTimeout) }
-      await group.next()
-      group.cancelAll()
-    }
+    try? await withTimeout(Self.shutdownTimeout) { await self.close(entries, duringShutdown: true) }
   }
 
   /// Finds an open file by its address. This extends the lease if the caller owns the file.

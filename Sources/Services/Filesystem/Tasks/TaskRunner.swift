@@ -2,6 +2,7 @@
 
 internal import GRPCProtobuf
 internal import Sectors
+internal import Support
 internal import Trust
 internal import Inodes
 internal import Transport

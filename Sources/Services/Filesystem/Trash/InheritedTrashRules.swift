@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Support
 internal import Transport
 internal import Trust
 

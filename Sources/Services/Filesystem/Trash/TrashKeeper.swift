@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Sectors
+internal import Support
 internal import Transport
 
 /// Counts the items in the cluster's trash, and deletes expired ones, while this process leads.

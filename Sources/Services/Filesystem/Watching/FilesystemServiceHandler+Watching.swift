@@ -5,6 +5,7 @@ internal import Foundation
 package import GRPCCore
 internal import Inodes
 internal import Sectors
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -21,20 +22,15 @@ extension FilesystemServiceHandler {
     if context.requiresLeader, !request.anyMember { try await self.filesystem.requireLeading() }
     let options = WatchRequest(
       path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait)
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask {
-        try await self.parts.watches.watch(
-          options, for: caller, confirm: { _ = try self.caller(context) },
-          report: { try await response.write($0.message) })
-      }
-      group.addTask {
-        // The client has ended the call, the connection is lost, or the server is shutting down. This error makes a
-        // client that is still connected continue at another process.
-        try await context.cancellation.cancelled
-        throw FilesystemError.sector(.notServing)
-      }
-      defer { group.cancelAll() }
-      try await group.next()
+    try await race {
+      try await self.parts.watches.watch(
+        options, for: caller, confirm: { _ = try self.caller(context) },
+        report: { try await response.write($0.message) })
+    } against: {
+      // The client has ended the call, the connection is lost, or the server is shutting down. This error makes a
+      // client that is still connected continue at another process.
+      try await context.cancellation.cancelled
+      throw FilesystemError.sector(.notServing)
     }
   }
 }

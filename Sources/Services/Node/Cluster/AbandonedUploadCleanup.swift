@@ -3,7 +3,7 @@
 internal import Logging
 internal import Sectors
 internal import ServiceLifecycle
-internal import Transport
+internal import Support
 
 /// Removes uploads that stay unchanged for an hour, while this process leads its cluster. `MarkedInodeCleanup` finds
 /// them sooner, but needs a filesystem service.
@@ -17,12 +17,12 @@ struct AbandonedUploadCleanup: ServiceLifecycle.Service {
   func run() async throws {
     await cancelWhenGracefulShutdown {
       var scan = AbandonedUploadScan()
-      while (try? await ProcessWideTimer.next(every: Self.interval)) != nil {
-        // After a failure, the next round or the next leader continues.
-        guard self.cluster.isLeading,
-          let count = try? await NamelessFileCleanup(self.cluster).removeAbandonedUploads(&scan), count > 0
-        else { continue }
-        self.logger.info("removed unfinished files", metadata: ["count": "\(count)"])
+      await PeriodicJob.run(every: Self.interval) {
+        guard self.cluster.isLeading else { return }
+        let count = try await NamelessFileCleanup(self.cluster).removeAbandonedUploads(&scan)
+        if count > 0 { self.logger.info("removed unfinished files", metadata: ["count": "\(count)"]) }
+      } logFailure: {
+        self.logger.info("unfinished files cannot be removed yet", metadata: ["error": "\($0)"])
       }
     }
   }

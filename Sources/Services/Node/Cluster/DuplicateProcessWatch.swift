@@ -3,6 +3,7 @@
 internal import Logging
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 

@@ -7,15 +7,6 @@ internal import ServiceLifecycle
 internal import Support
 private import Synchronization
 
-/// Keeps the streams to the other members open until all services that need them have ended.
-struct MemberConnectionService: ServiceLifecycle.Service {
-  let connections: MemberConnections
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown { await self.connections.run() }
-  }
-}
-
 /// Passes messages of other members to the consensus once it runs. Earlier messages are dropped, as on any network.
 final class MemberInbox: Sendable {
   private let replica = Mutex<ReplicaDriver?>(nil)

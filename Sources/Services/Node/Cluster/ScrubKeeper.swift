@@ -7,6 +7,7 @@ internal import Replication
 internal import SectorStore
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust

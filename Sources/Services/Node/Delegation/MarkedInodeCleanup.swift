@@ -5,6 +5,7 @@ internal import Logging
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 
 /// Completes or undoes interrupted changes across two clusters. Removes abandoned uploads, and files without a name

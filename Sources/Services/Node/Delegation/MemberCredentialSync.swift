@@ -9,6 +9,7 @@ internal import Raft
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -44,8 +45,7 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
   func run() async throws {
     await cancelWhenGracefulShutdown {
       var state = State()
-      var round = 0
-      while !Task.isCancelled {
+      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
         if self.cluster.replica.leader == self.cluster.replica.member {
           state.revoked = RevokedMemberDetector()
           state.asked = nil
@@ -53,8 +53,6 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
         } else if round % Self.followerIntervalFactor == 0 {
           await self.checkForRevokedLeader(&state)
         }
-        round += 1
-        try? await ProcessWideTimer.next(every: Self.interval)
       }
     }
   }

@@ -5,6 +5,7 @@ internal import Inodes
 internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -28,9 +29,8 @@ struct ParentWatch: ServiceLifecycle.Service {
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
-      var round = 0
       var written: PersistedAncestors?
-      while !Task.isCancelled {
+      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
         await self.filesystem?.core.refreshAncestorsIfUsed()
         if round % Self.roundsPerProcessUpdate == 0 {
           if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
@@ -52,8 +52,6 @@ struct ParentWatch: ServiceLifecycle.Service {
             await self.copies.write(copies, after: &written)
           }
         }
-        round += 1
-        try? await ProcessWideTimer.next(every: Self.interval)
       }
     }
   }

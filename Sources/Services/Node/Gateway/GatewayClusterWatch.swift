@@ -5,6 +5,7 @@ internal import Inodes
 internal import Logging
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -26,9 +27,8 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
   func run() async throws {
     await cancelWhenGracefulShutdown {
       let (parts, home) = (self.components, self.components.home)
-      var round = 0
       var written: PersistedAncestors?
-      while !Task.isCancelled {
+      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
         await parts.filesystem.core.refreshAncestorsIfUsed()
         if round % Self.roundsPerProcessUpdate == 0 {
           await parts.processes.updateProcesses(in: home.cluster.path, asking: parts.cluster.volume)
@@ -42,8 +42,6 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
         }
         if round % Self.roundsPerHomeCheck == 0 { await self.restartIfClusterChanged() }
         if round % Self.roundsPerParentCacheWrite == 0 { await parts.copies?.write(parts.filesystem, after: &written) }
-        round += 1
-        try? await ProcessWideTimer.next(every: Self.interval)
       }
     }
   }

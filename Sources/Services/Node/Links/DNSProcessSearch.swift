@@ -3,6 +3,7 @@
 internal import Links
 internal import Logging
 internal import Resolver
+internal import Support
 internal import Transport
 internal import Trust
 

@@ -6,7 +6,6 @@ internal import Links
 internal import NIOCore
 internal import Resolver
 internal import Sectors
-internal import ServiceLifecycle
 internal import Transport
 internal import Trust
 
@@ -103,7 +102,7 @@ struct NodeLinks: Sendable {
 
 extension Node {
   /// Makes the service that connects to other processes, so that they can call this one.
-  func outboundLinkService(_ server: NodeServer) -> OutboundLinkService {
+  func outboundLinkService(_ server: NodeServer) -> BackgroundJob {
     let network = server.context.network
     var search: DNSProcessSearch?
     // No processes exist above the root directory.
@@ -116,26 +115,12 @@ extension Node {
         pool: network.pool,
         logger: self.logger)
     }
-    return OutboundLinkService(
-      outboundLinks: server.outboundLinks, broker: network.links.broker, ownAddresses: server.dialableAddresses,
-      search: search)
-  }
-}
-
-/// Connects to other processes and keeps these connections open, so that the other processes can call this one.
-struct OutboundLinkService: ServiceLifecycle.Service {
-  let outboundLinks: OutboundLinks
-  let broker: LinkBroker
-  /// The addresses where this process can be dialled. Waits until they are known.
-  let ownAddresses: @Sendable () async -> [NetworkAddress]?
-  let search: DNSProcessSearch?
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      if let addresses = await self.ownAddresses() { self.broker.setOwnAddresses(addresses) }
-      async let search: Void? = self.search?.run()
-      await self.outboundLinks.run()
-      await search
+    let (links, broker, ownAddresses) = (server.outboundLinks, network.links.broker, server.dialableAddresses)
+    return BackgroundJob(name: "OutboundLinkService") { [search] in
+      if let addresses = await ownAddresses() { broker.setOwnAddresses(addresses) }
+      async let searching: Void? = search?.run()
+      await links.run()
+      await searching
     }
   }
 }

@@ -3,18 +3,7 @@
 internal import Discovery
 internal import Filesystem
 internal import Relay
-internal import ServiceLifecycle
 internal import Trust
-
-/// Delivers messages to the programs that are connected to the node, until the node ends.
-struct MessageHubService: ServiceLifecycle.Service {
-  let hub: MessageHub
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown { await self.hub.waitUntilEnding() }
-    await self.hub.end()
-  }
-}
 
 extension MessageRelayServiceHandler.MessagePermissions {
   /// - Parameters:

@@ -6,20 +6,9 @@ internal import Discovery
 internal import Filesystem
 internal import GRPCCore
 internal import Links
-internal import ServiceLifecycle
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
-
-/// Keeps files open for other programs until the node ends, and then closes them.
-struct OpenFileService: ServiceLifecycle.Service {
-  let files: OpenFiles
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown { await self.files.run() }
-    await self.files.end()
-  }
-}
 
 extension NodeNetwork {
   /// Makes the table of the files that programs have open at this process. The programs may be actors of other

@@ -4,8 +4,8 @@ internal import CoreMetrics
 internal import Raft
 internal import Replication
 internal import ServiceLifecycle
+internal import Support
 internal import Telemetry
-internal import Transport
 
 /// Counts how often the leader or its term changes. It checks periodically, so it may miss a leader that leads only
 /// briefly.

@@ -3,6 +3,7 @@
 package import Filesystem
 package import Inodes
 package import Sectors
+internal import Support
 private import Synchronization
 package import Transport
 package import Trust

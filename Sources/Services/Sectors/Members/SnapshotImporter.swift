@@ -2,6 +2,7 @@
 
 internal import Raft
 package import SectorStore
+internal import Support
 private import Synchronization
 
 /// Receives snapshots for a member, in one directory and one at a time.
@@ -191,7 +192,7 @@ package final class SnapshotImporter: Sendable {
 
   /// Releases the directory, unless another import uses it.
   func end(_ number: UInt64) async {
-    await Self.onThread {
+    await WorkerThread.run {
       self.directoryState.withLock { work in
         guard work.number == number else { return }
         work.importing?.releaseDirectory()
@@ -220,7 +221,8 @@ package final class SnapshotImporter: Sendable {
   ) async throws -> Value {
     self.setProcessingItems(true, number)
     defer { self.setProcessingItems(false, number) }
-    let result = await Self.onThread { () -> Result<Value, any Error> in
+    // A thread for each call is cheap: there are at most about a hundred per second, and each waits for the disk.
+    let result = await WorkerThread.run { () -> Result<Value, any Error> in
       self.directoryState.withLock { work in
         let mayWork = self.importState.withLock { $0.current?.number == number }
         guard mayWork, number >= work.number else { return .failure(MemberError.busy) }
@@ -266,15 +268,6 @@ package final class SnapshotImporter: Sendable {
     case .store(.noSpace): SnapshotError.noSpace
     case .store(.invalidChange): MemberError.invalid(field: "sector_size")
     case .store: MemberError.notServing
-    }
-  }
-
-  /// Runs `body` on a new thread. There are at most about a hundred calls per second, and each waits for the disk.
-  private static func onThread<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
-    await withCheckedContinuation { continuation in
-      let isStarted = WorkerThread.start { continuation.resume(returning: body()) }
-      // Run `body` here if no thread can be started.
-      if !isStarted { continuation.resume(returning: body()) }
     }
   }
 }

@@ -4,6 +4,7 @@ package import BlocktreeSchema
 package import GRPCCore
 internal import Raft
 internal import SectorStore
+internal import Support
 internal import SwiftProtobuf
 internal import Transport
 package import Trust
@@ -52,15 +53,12 @@ package struct SnapshotServiceHandler: Blocktree_V1_SnapshotService.SimpleServic
   ) async throws {
     guard case .credential(let caller) = context.caller, caller.kind == .process, self.dependencies.admits(caller)
     else { throw MemberError.permissionDenied }
-    try await withThrowingTaskGroup(of: Void.self) { tasks in
-      tasks.addTask { try await self.install(request, response, from: caller) }
-      tasks.addTask {
-        // End the stream when the server shuts down. Otherwise the shutdown would wait for it.
-        try await context.cancellation.cancelled
-        throw MemberError.notServing
-      }
-      defer { tasks.cancelAll() }
-      try await tasks.next()
+    try await race {
+      try await self.install(request, response, from: caller)
+    } against: {
+      // End the stream when the server shuts down. Otherwise the shutdown would wait for it.
+      try await context.cancellation.cancelled
+      throw MemberError.notServing
     }
   }
 

@@ -4,6 +4,7 @@ internal import GRPCCore
 package import GRPCProtobuf
 package import Inodes
 package import SectorStore
+internal import Support
 internal import Transport
 package import Trust
 

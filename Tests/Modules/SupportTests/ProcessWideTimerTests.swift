@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Support
 import Synchronization
 import TestSupport
 import Testing
-import Transport
 
 @Suite("The shared timer", .timeLimit(.minutes(5)))
 struct ProcessWideTimerTests {
