@@ -163,8 +163,8 @@ package.targets += folder(
     module(
       "Transport",
       [
-        "CNghttp2", "CZlib", "Traces", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .nioSSL,
-        .nioTLS, .protobuf,
+        "CNghttp2", "CZlib", "Support", "Traces", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix,
+        .nioSSL, .nioTLS, .protobuf,
       ]),
   ])
 
@@ -330,6 +330,7 @@ package.targets += folder(
       ]),
     tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
     tests("SignalsTests", ["Signals"]),
+    tests("SupportTests", ["Support", "TestSupport"]),
     tests("TelemetryTests", ["Telemetry", .coreMetrics]),
     tests("TracesTests", ["Traces", .tracing]),
     tests(
