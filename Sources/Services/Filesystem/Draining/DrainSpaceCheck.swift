@@ -77,7 +77,7 @@ struct DrainSpaceCheck: Sendable {
     while self.member.store.hasUncountedQuotas {
       progress.set(step: "counting files for limits")
       try await progress.throttle(bytes: 0)
-      do { try await self.member.countNextInodesForQuotas() } catch {
+      do { try await self.member.quotas.countNextInodesForQuotas() } catch {
         throw FilesystemError(error, sectorSize: self.member.sectorSize)
       }
     }
@@ -86,8 +86,8 @@ struct DrainSpaceCheck: Sendable {
   /// The limits of owners, and the limits that cover the directory.
   private func affectedQuotas() async throws(FilesystemError) -> [Quota] {
     do throws(SectorError) {
-      let ofOwners: [Quota] = try await self.member.quotas().filter(\.isForOwner)
-      return try await self.member.possiblyStaleQuotas(covering: self.directory.fileID, owner: nil) + ofOwners
+      let ofOwners: [Quota] = try await self.member.quotas.all().filter(\.isForOwner)
+      return try await self.member.quotas.possiblyStaleQuotas(covering: self.directory.fileID, owner: nil) + ofOwners
     } catch {
       throw FilesystemError(error, sectorSize: self.member.sectorSize)
     }

@@ -26,7 +26,7 @@ struct DrainedLimits: Sendable {
     let (offered, present): ([QuotaSetting]?, [Quota])
     do throws(SectorError) {
       offered = try await volume.quotaSettings(for: filesystem.identity)
-      present = try await member.quotas()
+      present = try await member.quotas.all()
     } catch {
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
@@ -83,14 +83,15 @@ struct DrainedLimits: Sendable {
     for setting in self.settings {
       do {
         switch setting.scope {
-        case .owner: try await self.member.setQuota(ofOwner: setting.path, limit: setting.limit)
-        case .store: try await self.member.setQuota(below: self.directory, path: setting.path, limit: setting.limit)
+        case .owner: try await self.member.quotas.setQuota(ofOwner: setting.path, limit: setting.limit)
+        case .store:
+          try await self.member.quotas.setQuota(below: self.directory, path: setting.path, limit: setting.limit)
         case .directory(let inode):
           // A directory without a copy was removed.
           guard let copy = copies[FileID(generation: generation, inode: InodeNumber(inode))],
             try await self.member.record(copy)?.attributes.part.type == .directory
           else { continue }
-          try await self.member.setQuota(below: copy, path: setting.path, limit: setting.limit)
+          try await self.member.quotas.setQuota(below: copy, path: setting.path, limit: setting.limit)
         }
       } catch QuotaError.tooMany {
         let name: String = Self.name(of: setting)

@@ -78,7 +78,8 @@ package struct AttributeOperations: Sendable {
     }
     let limits: [Quota]
     do {
-      limits = try await self.core.member?.possiblyStaleQuotas(covering: known.record.fileID, owner: caller.path) ?? []
+      limits =
+        try await self.core.member?.quotas.possiblyStaleQuotas(covering: known.record.fileID, owner: caller.path) ?? []
     } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }

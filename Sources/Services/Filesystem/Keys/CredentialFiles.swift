@@ -93,7 +93,9 @@ package struct CredentialFiles: Sendable {
       guard present == nil || !mustBeNew else { throw .alreadyExists }
       let about: FileID
       var unrecorded: FormerCredential?
-      do throws(SectorError) { if present == nil { unrecorded = try member.announcedRemoval(at: path) } } catch {
+      do throws(SectorError) {
+        if present == nil { unrecorded = try member.credentialRemovals.announcedRemoval(at: path) }
+      } catch {
         throw .sector(error)
       }
       if refusesFormerPath, let former = unrecorded ?? member.credentials.formerPerson(at: path), former.kind == .user,

@@ -35,7 +35,7 @@ extension KeyRotation {
       }
     }
     if let former {
-      do { try await member.announceRemoval(of: former) } catch {
+      do { try await member.credentialRemovals.announceRemoval(of: former) } catch {
         throw FilesystemError(error, sectorSize: member.sectorSize)
       }
     }
@@ -58,7 +58,7 @@ extension KeyRotation {
     }
     task.resume()
     // If this fails, the announcement keeps the credential from returning.
-    if let former { try? await member.remember(former) }
+    if let former { try? await member.credentialRemovals.remember(former) }
     guard let record = try? await self.core.newestRecord(directory.fileID),
       record.attributes.part.readcaps.contains(where: holder.has)
     else { return }

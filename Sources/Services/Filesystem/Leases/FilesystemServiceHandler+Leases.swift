@@ -34,7 +34,9 @@ extension FilesystemServiceHandler {
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
     let holder = try LeaseHolderID(request: first.holder, caller)
-    do throws(SectorError) { try await self.filesystem.member?.admitLeaseHolder(holder, of: principal) } catch {
+    do throws(SectorError) {
+      try await self.filesystem.member?.leaseStreams.admitLeaseHolder(holder, of: principal)
+    } catch {
       throw FilesystemError.sector(error)
     }
     try await self.redirectUnlessServing(first.path, context)
@@ -44,7 +46,8 @@ extension FilesystemServiceHandler {
     }
     let rules = try await self.parts.leases.rulesAboveLeases(for: caller)
     let stream: LeaseStream
-    do throws(SectorError) { stream = try await member.openLeaseStream(for: holder, of: principal) } catch {
+    do throws(SectorError) { stream = try await member.leaseStreams.openLeaseStream(for: holder, of: principal) } catch
+    {
       throw FilesystemError.sector(error)
     }
     defer { member.leases.close(stream) }
@@ -62,7 +65,7 @@ extension FilesystemServiceHandler {
             try await self.redirectUnlessServing(first.path, context)
           }
           guard try await self.parts.leases.rulesAboveLeases(for: self.caller(context)) == rules else { break }
-          do throws(SectorError) { try await member.renewLeases(over: stream, renewal: renewal) } catch {
+          do throws(SectorError) { try await member.leaseStreams.renewLeases(over: stream, renewal: renewal) } catch {
             throw FilesystemError.sector(error)
           }
           await answers.next(isolation: #isolation)

@@ -51,7 +51,7 @@ struct EarlyDeletionRecord: Hashable, Sendable {
 extension EarlyDeletionRecord {
   /// The stored record; nil if nothing was deleted early in the last seven days.
   init?(recentIn filesystem: Filesystem) {
-    guard let bytes = try? filesystem.member?.tasks()[Self.id],
+    guard let bytes = try? filesystem.member?.tasks.all()[Self.id],
       var reader = try? CanonicalReader(bytes, label: Self.encodingLabel),
       let itemCount = try? reader.integer(UInt64.self), let time = try? reader.integer(UInt64.self),
       Int64(bitPattern: time) > filesystem.now() - Self.lifetime

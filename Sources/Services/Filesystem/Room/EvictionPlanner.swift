@@ -108,7 +108,7 @@ struct EvictionPlanner: Sendable {
     if remaining.isEmpty, isOpen { return [:] }
     var freed: Freed = remaining.isEmpty ? [.disk: inode.diskByteCount] : [:]
     let growth = try await self.maker.askMember { member throws(SectorError) in
-      try await member.quotaGrowth(of: inode, keepingNamesIn: remaining)
+      try await member.quotas.quotaGrowth(of: inode, keepingNamesIn: remaining)
     }
     for (scope, count) in growth where count < 0 { freed[.quota(scope)] = count.magnitude }
     return freed

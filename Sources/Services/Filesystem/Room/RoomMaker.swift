@@ -71,7 +71,7 @@ struct RoomMaker: Sendable {
     }
     let removals: Set<FileID> = try await self.filesNotOpen(among: commit.removals)
     let growth = try await self.askMember { member throws(SectorError) in
-      try await member.quotaGrowth(storing: commit.records, removing: removals)
+      try await member.quotas.quotaGrowth(storing: commit.records, removing: removals)
     }
     var demand = SpaceDemand(growth: growth, diskByteCount: needed)
     var whole = demand
@@ -152,7 +152,7 @@ struct RoomMaker: Sendable {
   }
 
   private func canReduce(_ shortage: Shortage) -> Bool {
-    if self.member.isLeading, self.member.assumesAllFilesOpen { return false }
+    if self.member.isLeading, self.member.openFiles.assumesAllFilesOpen { return false }
     return shortage.missing[.disk] == nil
       || self.member.isLeading && self.keeper.state.fullDisk.canFreeSpace(of: self.member)
   }
@@ -160,13 +160,13 @@ struct RoomMaker: Sendable {
   private func shortage(for demand: SpaceDemand) async throws(FilesystemError) -> Shortage {
     try await self.askMember { member throws(SectorError) in
       let free: UInt64? = member.isLeading ? try await member.usage().freeBytes : nil
-      return demand.shortage(quotas: try await member.quotas(), freeDiskByteCount: free)
+      return demand.shortage(quotas: try await member.quotas.all(), freeDiskByteCount: free)
     }
   }
 
   /// The files of this cluster that are certainly not open. A follower asks the leader if necessary.
   func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
-    var closed: Set<FileID> = Set(files.filter { !self.member.mayBeOpen($0) })
+    var closed: Set<FileID> = Set(files.filter { !self.member.openFiles.mayBeOpen($0) })
     defer { self.filesystem.refusedOpenFileRemovals.forget(closed) }
     if self.member.isLeading { return closed }
     var unknown = files.filter { $0.generation == self.member.generation && !closed.contains($0) }[...]

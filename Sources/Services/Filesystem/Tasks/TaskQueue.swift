@@ -92,7 +92,7 @@ package struct TaskQueue: Sendable {
 
   /// Reads all stored tasks. Skips those that cannot be read now.
   func loadTasks() {
-    for (id, bytes) in (try? self.core.member?.tasks()) ?? [:] {
+    for (id, bytes) in (try? self.core.member?.tasks.all()) ?? [:] {
       if let record = try? TaskRecord(id: id, bytes: bytes) { _ = self.table.note(record) }
     }
   }
@@ -112,7 +112,7 @@ package struct TaskQueue: Sendable {
   func isDrainingAtOr(below path: TreePath) throws(FilesystemError) -> Bool {
     guard let member = self.core.member else { return false }
     let tasks: [String: [UInt8]]
-    do { tasks = try member.tasks() } catch {
+    do { tasks = try member.tasks.all() } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }
     return tasks.contains { id, bytes in

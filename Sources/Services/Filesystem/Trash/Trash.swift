@@ -87,7 +87,7 @@ struct Trash: Sendable {
       type: draft.currentAttributes?.type ?? .file, size: draft.currentContent?.size ?? 0,
       age: Int64(clamping: (Int128(self.filesystem.now()) - created) / 1_000_000_000),
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
-      mayBeOpen: draft.old != nil && self.filesystem.member?.mayBeOpen(draft.fileID) ?? true,
+      mayBeOpen: draft.old != nil && self.filesystem.member?.openFiles.mayBeOpen(draft.fileID) ?? true,
       newestVersionAge: newestVersion.map {
         (self.keeper.timestamp - $0.removalTimeMilliseconds) / 1_000
       })

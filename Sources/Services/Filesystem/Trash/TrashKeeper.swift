@@ -45,11 +45,11 @@ package struct TrashKeeper: Sendable {
   }
 
   /// Whether another member has changed the trash since the leader last checked it.
-  private var hasChangeReport: Bool { (try? self.member?.tasks())?[ClusterTrashRecord.changeID] != nil }
+  private var hasChangeReport: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.changeID] != nil }
 
   /// The cluster's trash record; nil if there was never any trash.
   var record: ClusterTrashRecord? {
-    guard let bytes = try? self.member?.tasks()[ClusterTrashRecord.id] else { return nil }
+    guard let bytes = try? self.member?.tasks.all()[ClusterTrashRecord.id] else { return nil }
     // The record of a newer release cannot be read. Count again.
     return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
   }

@@ -104,6 +104,6 @@ extension Filesystem {
   /// Whether a credential is in the tree with the same key.
   func isConfirmed(_ credential: VerifiedCredential) -> Bool {
     credential.keyID == self.identity.keyID
-      || (self.member?.confirms(credential) ?? self.remoteLookups.confirms(credential))
+      || (self.member?.roles.confirms(credential) ?? self.remoteLookups.confirms(credential))
   }
 }

@@ -127,6 +127,36 @@ extension SectorCluster: Volume {
     _ = try await self.openSession(owner: SessionOwner(owner), adopting: session)
   }
 
+  package func changeLock(_ request: LockRequest, on file: FileID) async throws(SectorError) -> SuccessfulLockChange {
+    try await self.locks.changeLock(request, on: file)
+  }
+
+  package func conflictingLock(against request: LockRequest, on file: FileID) async throws(SectorError)
+    -> ConflictingLock?
+  {
+    try await self.locks.conflictingLock(against: request, on: file)
+  }
+
+  package func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder] {
+    try await self.locks.renewLocksReturningLost(of: holders)
+  }
+
+  package func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError) {
+    try await self.openFiles.keepOpen(opened, closed: closed)
+  }
+
+  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+    try await self.openFiles.filesNotOpen(among: files)
+  }
+
+  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+    try await self.quotas.quotaSettings(for: process)
+  }
+
+  package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
+    try await self.tasks.setTask(id, value)
+  }
+
   package func usage() async throws(SectorError) -> VolumeUsage {
     let status = self.status()
     return VolumeUsage(
