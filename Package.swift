@@ -189,8 +189,8 @@ package.targets += folder(
       "btrpc",
       [
         "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore",
-        "Signals", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix,
-        .protobuf,
+        "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf,
+        .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -266,8 +266,8 @@ package.targets += folder(
     module(
       "Web",
       [
-        "Administration", "BlocktreeClient", "Trees", "Trust", .httpTypes, .hummingbird, .lifecycle, .logging, .nioCore,
-        .nioHTTP1, .nioPosix,
+        "Administration", "BlocktreeClient", "Support", "Trees", "Trust", .httpTypes, .hummingbird, .lifecycle,
+        .logging, .nioCore, .nioHTTP1, .nioPosix,
       ],
       settings: directing),
   ])

@@ -8,6 +8,7 @@ internal import Logging
 internal import NIOCore
 internal import NIOPosix
 internal import ServiceLifecycle
+internal import Support
 private import Synchronization
 
 /// Serves the page, and WebDAV, on the loopback interface.
@@ -111,17 +112,14 @@ package struct WebServer: Sendable {
           page: "\(origin)/?token=\(access.oneTimeToken)", webDAV: "\(origin)/dav/", user: AccessGuard.webDAVUser,
           password: access.webDAVPassword))
     }
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { await jobs.run() }
-      group.addTask {
-        do {
-          try await server.run()
-        } catch let error as IOError {
-          throw ListenFailure(reason: String(cString: strerror(error.errnoCode)))
-        }
+    try await race {
+      await jobs.run()
+    } against: {
+      do {
+        try await server.run()
+      } catch let error as IOError {
+        throw ListenFailure(reason: String(cString: strerror(error.errnoCode)))
       }
-      defer { group.cancelAll() }
-      try await group.next()
     }
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 internal import BlocktreeClient
 private import Glibc
@@ -35,14 +36,9 @@ enum CommandOutput {
       defer { buffer.removeAll(keepingCapacity: true) }
       return buffer
     }
-    var rest = bytes[...]
-    while !rest.isEmpty {
-      let count = rest.withUnsafeBytes { Glibc.write(STDOUT_FILENO, $0.baseAddress, $0.count) }
-      if count < 0 && errno == EINTR { continue }
-      if count < 0 && errno == EPIPE { throw PipeClosed() }
-      guard count > 0 else { throw CommandFailure("standard output: \(String(cString: strerror(errno)))") }
-      rest.removeFirst(count)
-    }
+    if writeAll(bytes, to: STDOUT_FILENO) { return }
+    if errno == EPIPE { throw PipeClosed() }
+    throw CommandFailure("standard output: \(String(cString: strerror(errno)))")
   }
 
   static func flushQuietly() { try? self.flush() }

@@ -5,7 +5,6 @@ internal import Inodes
 internal import Sectors
 internal import Support
 private import Synchronization
-internal import Transport
 internal import Trust
 
 extension OpenFiles {

@@ -5,7 +5,6 @@ internal import Sectors
 internal import Support
 internal import Trust
 internal import Inodes
-internal import Transport
 
 /// Runs the stored tasks while this process leads its cluster.
 package struct TaskRunner: Sendable {

@@ -2,7 +2,6 @@
 
 internal import Sectors
 internal import Support
-internal import Transport
 
 /// Counts the items in the cluster's trash, and deletes expired ones, while this process leads.
 ///

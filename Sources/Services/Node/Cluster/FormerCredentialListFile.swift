@@ -7,7 +7,6 @@ internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 internal import Trust
 
 /// The credentials that the cluster has removed or replaced, in a file next to the store. A store that is restored from

@@ -4,7 +4,6 @@ internal import FoundationEssentials
 internal import Logging
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 internal import Trust
 
 /// Restarts the node when its directory has a renewed credential. Logs a reminder once a day when a certificate expires

@@ -6,7 +6,6 @@ internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 
 /// Completes or undoes interrupted changes across two clusters. Removes abandoned uploads, and files without a name
 /// that no process has open. Each member with a filesystem service does this, because the leader may have none.

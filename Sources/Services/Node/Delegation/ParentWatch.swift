@@ -6,7 +6,6 @@ internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 internal import Trust
 
 /// Keeps the data about the clusters above a delegated directory up to date: the permissions of directories, and the

@@ -6,7 +6,6 @@ internal import Logging
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 internal import Trust
 
 /// Keeps a gateway's data about other clusters up to date: the permissions of the directories above, the processes, and

@@ -5,7 +5,6 @@ internal import Replication
 internal import SectorStore
 internal import ServiceLifecycle
 internal import Support
-internal import Transport
 
 /// Checks the store while the node runs, and closes it when all its users have ended.
 ///

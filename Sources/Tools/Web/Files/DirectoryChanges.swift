@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 private import HTTPTypes
 internal import HummingbirdCore
+internal import Support
 private import Synchronization
 
 /// Answers the page's script when it must load a directory again.
@@ -36,19 +37,16 @@ struct DirectoryChanges: Sendable {
     guard position != nil || text.isEmpty else { return .plain(.badRequest, "The position is malformed.") }
     let latest = LatestWatchReport(position)
     do {
-      try await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask {
-          try await self.site.client.watch(self.path.text, after: position) { report in
-            let hasChanged = latest.report.withLock {
-              $0 = (report.position, $0.hasChanged || !report.events.isEmpty)
-              return $0.hasChanged
-            }
-            if hasChanged { throw StopWatching() }
+      try await race {
+        try await self.site.client.watch(self.path.text, after: position) { report in
+          let hasChanged = latest.report.withLock {
+            $0 = (report.position, $0.hasChanged || !report.events.isEmpty)
+            return $0.hasChanged
           }
+          if hasChanged { throw StopWatching() }
         }
-        group.addTask { try await Task.sleep(for: Self.waitMax) }
-        defer { group.cancelAll() }
-        try await group.next()
+      } against: {
+        try await Task.sleep(for: Self.waitMax)
       }
     } catch is StopWatching {
     } catch {

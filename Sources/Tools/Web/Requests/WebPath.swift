@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Support
 
 /// A path in the domain as used in URLs: the bytes of each name, percent-encoded where necessary.
 package struct WebPath: Hashable, Sendable {
@@ -22,7 +23,7 @@ package struct WebPath: Hashable, Sendable {
     var names: [String] = []
     let parts = encoded.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: true)
     for part in parts {
-      guard let bytes = PercentEncoding.decoded(part) else { return nil }
+      guard let bytes = percentDecoded(part) else { return nil }
       guard !bytes.contains(0), !bytes.contains(UInt8(ascii: "/")) else { return nil }
       let name = LocalNameEncoding.stored(bytes)
       guard name != ".", name != ".." else { return nil }
@@ -93,31 +94,6 @@ package enum PercentEncoding {
     }
     return String(decoding: text, as: UTF8.self)
   }
-
-  /// - Parameter plusIsSpace: whether `+` means a space, as in forms.
-  /// - Returns: nil if a percent sign is not followed by two hexadecimal digits.
-  package static func decoded(_ text: some Sequence<UInt8>, plusIsSpace: Bool = false) -> [UInt8]? {
-    var bytes: [UInt8] = []
-    var rest = text.makeIterator()
-    while let byte = rest.next() {
-      if byte == UInt8(ascii: "%") {
-        guard let high = rest.next().flatMap(Self.value), let low = rest.next().flatMap(Self.value) else { return nil }
-        bytes.append(high << 4 | low)
-      } else {
-        bytes.append(plusIsSpace && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
-      }
-    }
-    return bytes
-  }
-
-  private static func value(_ digit: UInt8) -> UInt8? {
-    switch digit {
-    case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - UInt8(ascii: "0")
-    case UInt8(ascii: "a")...UInt8(ascii: "f"): digit - UInt8(ascii: "a") + 10
-    case UInt8(ascii: "A")...UInt8(ascii: "F"): digit - UInt8(ascii: "A") + 10
-    default: nil
-    }
-  }
 }
 
 /// The fields of a form, or of a URL's query: `a=1&b=2`. A name may occur several times.
@@ -131,8 +107,8 @@ package struct FormFields: Sendable {
     var fields: [(String, [UInt8])] = []
     for field in Array(encoded).split(separator: UInt8(ascii: "&")) {
       let parts = field.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
-      guard fields.count < Self.countMax, let name = PercentEncoding.decoded(parts[0], plusIsSpace: true),
-        let value = PercentEncoding.decoded(parts.count > 1 ? parts[1] : [], plusIsSpace: true)
+      guard fields.count < Self.countMax, let name = percentDecoded(parts[0], plusIsSpace: true),
+        let value = percentDecoded(parts.count > 1 ? parts[1] : [], plusIsSpace: true)
       else { return nil }
       fields.append((String(decoding: name, as: UTF8.self), value))
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
@@ -214,20 +215,17 @@ package struct MessageServe: ClientCommand {
   package func run(_ client: Client) async throws {
     let command = self.command
     let signals = Signals.received([SIGINT, SIGTERM, SIGHUP])
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask {
-        try await withErrorPath(self.scope.text) {
-          try await client.host(
-            self.service, in: self.scope.text, concurrency: self.concurrency,
-            attached: { place in CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)") }
-          ) { message in
-            try await MessageCommandRunner.run(command, message)
-          }
+    try await race {
+      try await withErrorPath(self.scope.text) {
+        try await client.host(
+          self.service, in: self.scope.text, concurrency: self.concurrency,
+          attached: { place in CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)") }
+        ) { message in
+          try await MessageCommandRunner.run(command, message)
         }
       }
-      group.addTask { try await MessageCommandRunner.endAll(on: signals) }
-      defer { group.cancelAll() }
-      try await group.next()
+    } against: {
+      try await MessageCommandRunner.endAll(on: signals)
     }
   }
 }

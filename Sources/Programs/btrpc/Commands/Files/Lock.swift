@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
@@ -53,13 +54,10 @@ package struct LockCommand: ClientCommand {
   package func run() async throws {
     guard let keeper = LockKeeper() else { return try await LockKeeper.run() }
     let (command, signals) = (SupervisedCommand(in: keeper.commandGroup), keeper.signals())
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { try await Self.$commandToRun.withValue(command) { try await self.connectAndRun() } }
-      group.addTask {
-        for await signal in signals where !command.forward(signal) { throw ExitCode(128 + signal.number) }
-      }
-      defer { group.cancelAll() }
-      try await group.next()
+    try await race {
+      try await Self.$commandToRun.withValue(command) { try await self.connectAndRun() }
+    } against: {
+      for await signal in signals where !command.forward(signal) { throw ExitCode(128 + signal.number) }
     }
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 package import ArgumentParser
 package import BlocktreeClient
@@ -105,13 +106,10 @@ package struct WatchCommand: ClientCommand {
     if self.command.isEmpty { return try await self.connectAndRun() }
     guard let keeper = LockKeeper() else { return try await LockKeeper.run() }
     let (runner, signals) = (ChangeCommandRunner(self.command, in: keeper.commandGroup), keeper.signals())
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { try await Self.$commandRunner.withValue(runner) { try await self.connectAndRun() } }
-      group.addTask {
-        for await signal in signals where !runner.forward(signal) { throw ExitCode(128 + signal.number) }
-      }
-      defer { group.cancelAll() }
-      try await group.next()
+    try await race {
+      try await Self.$commandRunner.withValue(runner) { try await self.connectAndRun() }
+    } against: {
+      for await signal in signals where !runner.forward(signal) { throw ExitCode(128 + signal.number) }
     }
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 package import ArgumentParser
 internal import BlocktreeClient
@@ -74,17 +75,14 @@ package struct WebCommand: AsyncParsableCommand {
       let server = WebServer(
         client, profileDirectory: self.options.profileDirectory, port: Int(self.port), password: password,
         isReadOnly: self.readOnly, note: CommandOutput.printNote)
-      try await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask {
-          do {
-            try await server.run(from: start) { self.printAndOpenPage($0) }
-          } catch let error as WebServer.ListenFailure {
-            throw CommandFailure("cannot listen on port \(self.port): \(error.reason)")
-          }
+      try await race {
+        do {
+          try await server.run(from: start) { self.printAndOpenPage($0) }
+        } catch let error as WebServer.ListenFailure {
+          throw CommandFailure("cannot listen on port \(self.port): \(error.reason)")
         }
-        group.addTask { for await _ in signals { return } }
-        defer { group.cancelAll() }
-        try await group.next()
+      } against: {
+        for await _ in signals { return }
       }
     }
   }
