@@ -128,10 +128,7 @@ package final class LocalBackupLocation: BackupLocation {
   }
 
   package func makeWritesDurable() async throws {
-    let folders = self.unsyncedFolders.withLock { changed in
-      defer { changed = [] }
-      return changed
-    }
+    let folders = self.unsyncedFolders.withLock { exchange(&$0, with: []) }
     try await LocalFile.onThread {
       for folder in folders {
         let descriptor = try LocalFile.open(folder, O_RDONLY | O_DIRECTORY)

@@ -73,22 +73,9 @@ extension Client {
     return try await self.streamParts(path, from: 0, count: nil) { parts in
       let info = try FileInfo(parts.info)
       let file = try await LocalFile.onThread { try ArrivingFile(for: destination, copyOptions) }
-      do {
-        var parts = parts
-        var sink = LocalFileSink(file: file, on: eventLoop)
-        var byteCount: UInt64 = 0
-        while let part = try await parts.next() {
-          byteCount += UInt64(part.count)
-          try await sink.write(part)
-          progress?(byteCount)
-        }
-        let size = try await sink.waitForWrites()
-        try await LocalFile.onThread { try file.finish(size: size, CopiedAttributes(info)) }
-      } catch {
-        file.removeTemporaryFile()
-        throw error
-      }
-      return info
+      var parts = parts
+      var sink = LocalFileSink(file: file, on: eventLoop)
+      return try await file.receive(info) { try await sink.writeAll(progress: progress) { try await parts.next() } }
     }
   }
 
@@ -111,13 +98,7 @@ extension Client {
     return try await self.streamParts(path, from: offset, count: count) { parts in
       var parts = parts
       var sink = LocalFileSink(descriptor: descriptor, on: eventLoop)
-      var byteCount: UInt64 = 0
-      while let part = try await parts.next() {
-        byteCount += UInt64(part.count)
-        try await sink.write(part)
-        progress?(byteCount)
-      }
-      try await sink.waitForWrites()
+      try await sink.writeAll(progress: progress) { try await parts.next() }
       return try FileInfo(parts.info)
     }
   }

@@ -176,25 +176,16 @@ extension Client {
     return try response.tasks.map { (message) throws(BlocktreeError) in try BackgroundTask(message) }
   }
 
-  /// Calls the cluster that serves the parent directory, with an operation id that makes retries of a change safe.
-  private func callWithOperationID<Response>(
-    _ path: String,
+  /// Calls the cluster that serves the directory `levels` above, with an operation id that makes retries safe.
+  func callWithOperationID<Response>(
+    _ path: String, levels: Int = 1,
     _ body: (String, Blocktree_V1_OperationId?, any Blocktree_V1_FilesystemService.ClientProtocol, CallOptions)
       async throws -> Response
   ) async throws -> Response {
     let path = try self.treePath(path)
-    return try await self.core.performRouted(path, levels: 1, timeout: self.timeout, isMutation: true) { attempt in
-      let (cluster, timeout, path) = (attempt.cluster, attempt.timeout, attempt.path)
-      return try await cluster.withOperationID(timeout: timeout, &attempt.clusterCallState) {
-        id, clusterCallState, wasRepeated in
-        var attemptCount = 0
-        defer { wasRepeated = attemptCount > 1 }
-        return try await cluster.call(timeout: timeout, &clusterCallState, isRepeatable: { id != nil }) {
-          connection, options in
-          attemptCount += 1
-          return try await body(path, id, connection.filesystem, options)
-        }
-      }
+    return try await self.core.performRouted(path, levels: levels, timeout: self.timeout, isMutation: true) { attempt in
+      let path = attempt.path
+      return try await attempt.callWithOperationID { try await body(path, $0, $1.filesystem, $2) }
     }
   }
 }

@@ -118,20 +118,12 @@ extension Client {
       if mode == 0 { request.exactMode = 0 }
       request.exclusive = isExclusive
       if let unix { request.unix = unix.message }
-      let (creation, cluster, timeout) = (request, attempt.cluster, attempt.timeout)
-      return try await cluster.withOperationID(timeout: timeout, &attempt.clusterCallState) {
-        id, clusterCallState, wasRepeated in
+      let (creation, cluster) = (request, attempt.cluster)
+      return try await attempt.callWithOperationID(isRepeatable: { $0 != nil || !isExclusive }) {
+        id, connection, options in
         var numbered = creation
         if let id { numbered.operation = id }
-        let asked = numbered
-        var attemptCount = 0
-        defer { wasRepeated = attemptCount > 1 }
-        return try await cluster.call(
-          timeout: timeout, &clusterCallState, isRepeatable: { id != nil || !isExclusive }
-        ) {
-          attemptCount += 1
-          return try await self.open(asked, over: $0, of: cluster, $1)
-        }
+        return try await self.open(numbered, over: connection, of: cluster, options)
       }
     }
   }

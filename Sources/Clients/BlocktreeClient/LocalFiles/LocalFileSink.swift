@@ -27,17 +27,21 @@ struct LocalFileSink {
     self.completionEventLoop = eventLoop
   }
 
-  mutating func write(_ data: Data) async throws {
-    self.pieces.append(data)
-    self.bufferedByteCount += data.count
-    if self.bufferedByteCount >= Self.batchByteCount { try await self.writeBatch() }
-  }
+  /// The number of bytes that may have been written.
+  var byteCount: UInt64 { self.offset + UInt64(self.bufferedByteCount) }
 
-  /// Waits until all data is written.
+  /// Writes the parts that `next` returns, and waits until all data is written.
   ///
   /// - Returns: the number of bytes written since the beginning.
   @discardableResult
-  mutating func waitForWrites() async throws -> UInt64 {
+  mutating func writeAll(progress: (@Sendable (UInt64) -> Void)?, next: () async throws -> Data?) async throws -> UInt64
+  {
+    while let part = try await next() {
+      self.pieces.append(part)
+      self.bufferedByteCount += part.count
+      if self.bufferedByteCount >= Self.batchByteCount { try await self.writeBatch() }
+      progress?(self.byteCount)
+    }
     if !self.pieces.isEmpty { try await self.writeBatch() }
     try await self.currentWrite?.cancellableGet()
     self.currentWrite = nil

@@ -18,22 +18,13 @@ extension Client {
           try await request.send(over: connection, options)
         })
     }
-    let (cluster, timeout) = (attempt.cluster, attempt.timeout)
-    return try await cluster.withOperationID(timeout: timeout, &attempt.clusterCallState) {
-      id, clusterCallState, wasRepeated in
+    let result = try await attempt.callWithOperationID(isRepeatable: { $0 != nil || request.isRepeatable }) {
+      id, connection, options in
       var numbered = request
       numbered.id = id
-      let request = numbered
-      var attemptCount = 0
-      defer { wasRepeated = attemptCount > 1 }
-      let result = try await cluster.call(
-        timeout: timeout, &clusterCallState, isRepeatable: { request.isRepeatable }
-      ) { connection, options in
-        attemptCount += 1
-        return try await request.send(over: connection, options)
-      }
-      return FileResponse(result: result)
+      return try await numbered.send(over: connection, options)
     }
+    return FileResponse(result: result)
   }
 }
 

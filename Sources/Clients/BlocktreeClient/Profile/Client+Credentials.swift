@@ -65,23 +65,14 @@ extension Client {
     // The parent cluster stores the credentials of a directory's own processes.
     let response = try await self.core.performRouted(path, levels: 2, timeout: self.timeout, isMutation: true) {
       attempt in
-      let (cluster, timeout) = (attempt.cluster, attempt.timeout)
-      return try await cluster.withOperationID(timeout: timeout, &attempt.clusterCallState) {
-        id, clusterCallState, wasRepeated in
-        var attemptCount = 0
-        defer { wasRepeated = attemptCount > 1 }
-        var message = Blocktree_V1_AddCredentialRequest.with {
+      try await attempt.callWithOperationID { id, connection, options in
+        let request = Blocktree_V1_AddCredentialRequest.with {
           $0.credential = Data(file.bytes)
           $0.refusesFormerPath = refusesFormerPath
           $0.mustBeNew = mustBeNew
+          if let id { $0.operation = id }
         }
-        if let id { message.operation = id }
-        let request = message
-        return try await cluster.call(timeout: timeout, &clusterCallState, isRepeatable: { id != nil }) {
-          connection, options in
-          attemptCount += 1
-          return try await connection.filesystem.addCredential(request, options: options)
-        }
+        return try await connection.filesystem.addCredential(request, options: options)
       }
     }
     var answer = response.joinPackage
@@ -99,24 +90,13 @@ extension Client {
   /// The request goes to the processes above the credential's directory, because a process that has just lost its own
   /// credential could not answer.
   public func removeCredential(_ path: String) async throws {
-    let path = try self.treePath(path)
-    _ = try await self.core.performRouted(path, levels: 2, timeout: self.timeout, isMutation: true) { attempt in
-      let (cluster, timeout, path) = (attempt.cluster, attempt.timeout, attempt.path)
-      return try await cluster.withOperationID(timeout: timeout, &attempt.clusterCallState) {
-        id, clusterCallState, wasRepeated in
-        var attemptCount = 0
-        defer { wasRepeated = attemptCount > 1 }
-        var message = Blocktree_V1_RemoveRequest()
-        message.path = path
-        message.kind = RemovalKind.file.message
-        if let id { message.operation = id }
-        let request = message
-        return try await cluster.call(timeout: timeout, &clusterCallState, isRepeatable: { id != nil }) {
-          connection, options in
-          attemptCount += 1
-          return try await connection.filesystem.remove(request, options: options)
-        }
-      }
+    _ = try await self.callWithOperationID(path, levels: 2) { path, id, service, options in
+      try await service.remove(
+        .with {
+          $0.path = path
+          $0.kind = RemovalKind.file.message
+          if let id { $0.operation = id }
+        }, options: options)
     }
   }
 

@@ -29,6 +29,23 @@ struct ClusterAttempt {
     try await self.cluster.call(
       timeout: self.timeout, &self.clusterCallState, isRepeatable: isRepeatable, isReplayable: isReplayable, body)
   }
+
+  /// Makes a call that changes something. All its attempts get the same new operation id; nil for anonymous callers.
+  mutating func callWithOperationID<Result>(
+    isRepeatable: (Blocktree_V1_OperationId?) -> Bool = { $0 != nil },
+    _ body: (Blocktree_V1_OperationId?, NodeConnection, CallOptions) async throws -> Result
+  ) async throws -> Result {
+    let (cluster, timeout) = (self.cluster, self.timeout)
+    return try await cluster.withOperationID(timeout: timeout, &self.clusterCallState) { id, state, wasRepeated in
+      var attemptCount = 0
+      defer { wasRepeated = attemptCount > 1 }
+      let mayRepeat = isRepeatable(id)
+      return try await cluster.call(timeout: timeout, &state, isRepeatable: { mayRepeat }) { connection, options in
+        attemptCount += 1
+        return try await body(id, connection, options)
+      }
+    }
+  }
 }
 
 /// A redirect to another cluster that a process sent as a regular answer, not as an error.

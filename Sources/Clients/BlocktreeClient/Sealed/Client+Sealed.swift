@@ -124,14 +124,14 @@ extension Client {
   ) async throws -> FileInfo {
     for attempt in 1... {
       let file = try await self.openSealed(path)
-      var byteCount: UInt64 = 0
+      var sink = LocalFileSink(descriptor: descriptor, on: self.core.executor.eventLoop)
       do {
-        var sink = LocalFileSink(descriptor: descriptor, on: self.core.executor.eventLoop)
-        try await self.copyToSink(file.read(from: offset, count: count), to: &sink, &byteCount, progress)
+        var parts = file.read(from: offset, count: count).makeAsyncIterator()
+        try await sink.writeAll(progress: progress) { try await parts.next().map { Data($0) } }
         return file.info
       } catch let error as BlocktreeError where error.reason == .conflict {
         // Data that were already written cannot be taken back.
-        guard byteCount == 0, attempt < Self.changingFileAttemptsMax else { throw error }
+        guard sink.byteCount == 0, attempt < Self.changingFileAttemptsMax else { throw error }
         try await self.pauseBeforeRetry(after: attempt)
       }
     }
@@ -176,30 +176,11 @@ extension Client {
   ) async throws -> FileInfo {
     let sealed = try await self.openSealed(path)
     let file = try await LocalFile.onThread { try ArrivingFile(for: destination, copyOptions) }
-    do {
-      var sink = LocalFileSink(file: file, on: self.core.executor.eventLoop)
-      var byteCount: UInt64 = 0
-      try await self.copyToSink(sealed.read(), to: &sink, &byteCount, progress)
-      let (info, size) = (sealed.info, byteCount)
-      try await LocalFile.onThread { try file.finish(size: size, CopiedAttributes(info)) }
-      return info
-    } catch {
-      file.removeTemporaryFile()
-      throw error
+    var sink = LocalFileSink(file: file, on: self.core.executor.eventLoop)
+    var parts = sealed.read().makeAsyncIterator()
+    return try await file.receive(sealed.info) {
+      try await sink.writeAll(progress: progress) { try await parts.next().map { Data($0) } }
     }
-  }
-
-  /// - Parameter byteCount: the number of bytes that may have been written.
-  private func copyToSink(
-    _ parts: SealedFileReader, to sink: inout LocalFileSink, _ byteCount: inout UInt64,
-    _ progress: (@Sendable (UInt64) -> Void)?
-  ) async throws {
-    for try await part in parts {
-      byteCount += UInt64(part.count)
-      try await sink.write(Data(part))
-      progress?(byteCount)
-    }
-    try await sink.waitForWrites()
   }
 }
 

@@ -26,14 +26,7 @@ extension BackupTree {
       return info
     }
     let file = try await LocalFile.onThread { try ArrivingFile(for: destination, at: place, options) }
-    do {
-      let size = try await self.copy(found, progress) { try file.write($0, at: $1) }
-      try await LocalFile.onThread { try file.finish(size: size, CopiedAttributes(info)) }
-    } catch {
-      file.removeTemporaryFile()
-      throw error
-    }
-    return info
+    return try await file.receive(info) { try await self.copy(found, progress) { try file.write($0, at: $1) } }
   }
 
   /// Copies a file to an open descriptor, which the caller still owns.
