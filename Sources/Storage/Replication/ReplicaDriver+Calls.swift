@@ -313,10 +313,7 @@ extension ReplicaDriver {
   /// Members that need a snapshot, with the lowest index that it must reach. Returns each request once. Call
   /// ``snapshotTransferEnded(for:through:)`` or ``snapshotRefused(for:)`` after the transfer.
   package func takeSnapshotRequests() -> [MemberID: UInt64] {
-    self.state.withLock { state in
-      defer { state.snapshotsWanted = [:] }
-      return state.snapshotsWanted
-    }
+    self.state.withLock { exchange(&$0.snapshotsWanted, with: [:]) }
   }
 
   /// - Parameter index: the last entry of the snapshot that the member has now; nil if the transfer failed.

@@ -194,12 +194,7 @@ struct LoggedChange: Sendable {
     switch change {
     case .put(let record):
       writer.append(UInt8(1))
-      writer.append(record.inode)
-      writer.append(record.version)
-      writer.append(record.flags.rawValue)
-      writer.append(UInt32(record.parents.count))
-      for parent in record.parents { writer.append(parent) }
-      writer.append(counted: record.bytes)
+      writer.append(record)
     case .remove(let inode):
       writer.append(UInt8(2))
       writer.append(inode)
@@ -208,14 +203,7 @@ struct LoggedChange: Sendable {
 
   private static func record(_ reader: inout ByteReader) throws(ByteReader.Malformed) -> RecordChange {
     switch try reader.read(UInt8.self) {
-    case 1:
-      let inode: UInt64 = try reader.read()
-      let version: UInt64 = try reader.read()
-      let flags = RecordFlags(rawValue: try reader.read())
-      var parents: [UInt64] = []
-      for _ in 0..<(try reader.readCount(itemSize: 8)) { parents.append(try reader.read()) }
-      let bytes = try reader.readCounted()
-      return .put(StoredRecord(inode: inode, version: version, bytes: bytes, parents: parents, flags: flags))
+    case 1: return .put(try reader.readRecord())
     case 2: return .remove(inode: try reader.read())
     default: throw ByteReader.Malformed()
     }

@@ -128,26 +128,28 @@ struct WriteQueue: Sendable {
     self.phase == .open && self.count > 0 && (self.count >= self.countMax || self.byteCount >= self.bytesMax)
   }
 
-  /// Adds work to the queue. Returns whether the caller must wake the writing thread.
-  mutating func append(_ work: QueuedWork) throws(StoreError) -> Bool {
+  private func requireOpen() throws(StoreError) {
     switch self.phase {
     case .open: break
     case .closing: throw .closed
     case .stopped(let error): throw error
     }
+  }
+
+  /// Adds work to the queue. Returns whether the caller must wake the writing thread.
+  mutating func append(_ work: QueuedWork) throws(StoreError) -> Bool {
+    try self.requireOpen()
     // Refuse only changes that the store numbers itself. The log's owner limits the number of its own writes.
     if self.isFull, work.pending != nil { throw .queueFull }
     self.queuedWork.append(work)
     self.byteCount += work.byteCount
-    defer { self.isWriterIdle = false }
-    return self.isWriterIdle
+    return exchange(&self.isWriterIdle, with: false)
   }
 
   /// Lets entries through this one be applied. Returns whether the writing thread must be woken.
   mutating func requestApply(through index: LogIndex) -> Bool {
     self.applyThrough = max(self.applyThrough ?? index, index)
-    defer { self.isWriterIdle = false }
-    return self.isWriterIdle
+    return exchange(&self.isWriterIdle, with: false)
   }
 
   /// Returns writes that found no disk space to the front of the queue.
@@ -162,32 +164,21 @@ struct WriteQueue: Sendable {
   mutating func allowWritesAgain() -> Bool {
     guard self.isWaitingForDiskSpace else { return false }
     self.isWaitingForDiskSpace = false
-    defer { self.isWriterIdle = false }
-    return self.isWriterIdle
+    return exchange(&self.isWriterIdle, with: false)
   }
 
   /// Adds a request for the locations of entries. Returns whether the writing thread must be woken.
   mutating func append(_ lookup: EntryLocationRequest) throws(StoreError) -> Bool {
-    switch self.phase {
-    case .open: break
-    case .closing: throw .closed
-    case .stopped(let error): throw error
-    }
+    try self.requireOpen()
     self.locationRequests.append(lookup)
-    defer { self.isWriterIdle = false }
-    return self.isWriterIdle
+    return exchange(&self.isWriterIdle, with: false)
   }
 
   /// Adds a job. Returns whether the writing thread must be woken.
   mutating func append(_ job: BetweenBatchesJob) throws(StoreError) -> Bool {
-    switch self.phase {
-    case .open: break
-    case .closing: throw .closed
-    case .stopped(let error): throw error
-    }
+    try self.requireOpen()
     self.jobs.append(job)
-    defer { self.isWriterIdle = false }
-    return self.isWriterIdle
+    return exchange(&self.isWriterIdle, with: false)
   }
 
   /// Notes that more segments through this entry can be recycled.

@@ -182,13 +182,7 @@ extension SnapshotItem {
     writer.append(self.cursor.kind.rawValue)
     var blockBytes: [UInt8] = []
     switch self {
-    case .record(let record):
-      writer.append(record.inode)
-      writer.append(record.version)
-      writer.append(record.flags.rawValue)
-      writer.append(UInt32(record.parents.count))
-      for parent in record.parents { writer.append(parent) }
-      writer.append(counted: record.bytes)
+    case .record(let record): writer.append(record)
     case .blocks(let blocks):
       writer.bytes.reserveCapacity(blocks.bytes.count + 512)
       writer.append(blocks.key.inode)
@@ -251,12 +245,7 @@ extension SnapshotItem {
     _ kind: SnapshotItemKind, _ reader: inout ByteReader
   ) throws(ByteReader.Malformed) -> SnapshotItem? {
     switch kind {
-    case .record:
-      var record = StoredRecord(inode: try reader.read(), version: try reader.read(), bytes: [])
-      record.flags = RecordFlags(rawValue: try reader.read())
-      for _ in 0..<(try reader.readCount(itemSize: 8)) { record.parents.append(try reader.read()) }
-      record.bytes = try reader.readCounted()
-      return .record(record)
+    case .record: return .record(try reader.readRecord())
     case .blocks:
       let key = BlockGroupKey(inode: try reader.read(), level: try reader.read(), group: try reader.read())
       var blocks = SnapshotBlocks(
@@ -320,6 +309,16 @@ extension SnapshotItem {
 }
 
 extension ByteWriter {
+  /// The log and snapshots both store a record in this form.
+  mutating func append(_ record: StoredRecord) {
+    self.append(record.inode)
+    self.append(record.version)
+    self.append(record.flags.rawValue)
+    self.append(UInt32(record.parents.count))
+    for parent in record.parents { self.append(parent) }
+    self.append(counted: record.bytes)
+  }
+
   mutating func append(_ counts: SnapshotCounts) {
     for count in [
       counts.records, counts.blockGroups, counts.sessions, counts.results, counts.certificates, counts.facts,
@@ -330,6 +329,14 @@ extension ByteWriter {
 }
 
 extension ByteReader {
+  mutating func readRecord() throws(Malformed) -> StoredRecord {
+    var record = StoredRecord(inode: try self.read(), version: try self.read(), bytes: [])
+    record.flags = RecordFlags(rawValue: try self.read())
+    for _ in 0..<(try self.readCount(itemSize: 8)) { record.parents.append(try self.read()) }
+    record.bytes = try self.readCounted()
+    return record
+  }
+
   mutating func readCounts() throws(Malformed) -> SnapshotCounts {
     var counts = SnapshotCounts()
     counts.records = try self.read()

@@ -33,10 +33,7 @@ package final class StoreSnapshot: Sendable {
 
   /// Releases slots and read transaction, after waiting for a running read. May be called more than once.
   package func close() {
-    let wasOpen = self.isOpen.withLock { isOpen in
-      defer { isOpen = false }
-      return isOpen
-    }
+    let wasOpen = self.isOpen.withLock { exchange(&$0, with: false) }
     guard wasOpen else { return }
     self.rows.close()
     self.storeState.state.withLock { $0.endSnapshotHold(self.hold) }
