@@ -129,10 +129,7 @@ final class Program: Sendable {
   }
 
   private func resumeReplyWaiter() {
-    let waiter = self.callsInProgress.withLock { state in
-      defer { state.waiter = nil }
-      return state.waiter
-    }
+    let waiter = self.callsInProgress.withLock { $0.waiter.take() }
     waiter?.resume()
   }
 

@@ -197,14 +197,6 @@ package struct Dialer: Sendable {
   private func drainAtCertificateExpiry(
     _ channel: any Channel, at credential: VerifiedCredential, state: ConnectionState
   ) {
-    let delay = TimeAmount(secondsFrom: self.security.now(), until: credential.notAfter)
-    let drain = channel.eventLoop.scheduleTask(in: delay) { state.beginDraining() }
-    let cut = channel.eventLoop.scheduleTask(in: delay + TimeAmount(self.limits.drainTimeout)) {
-      channel.close(promise: nil)
-    }
-    channel.closeFuture.whenComplete { _ in
-      drain.cancel()
-      cut.cancel()
-    }
+    channel.scheduleEnd(at: credential.notAfter, now: self.security.now(), self.limits) { state.beginDraining() }
   }
 }

@@ -338,23 +338,21 @@ package final class ServedConnections: Sendable {
   /// Ends a connection when the certificate that opened it expires: first the peer is asked to finish, then the channel
   /// is closed.
   private func scheduleDrainAndClose(_ channel: any Channel, at time: Date) {
-    let delay = TimeAmount(secondsFrom: self.security.now(), until: time)
-    let drain = channel.eventLoop.scheduleTask(in: delay) {
+    channel.scheduleEnd(at: time, now: self.security.now(), self.limits) {
       channel.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent())
-    }
-    let cut = channel.eventLoop.scheduleTask(in: delay + TimeAmount(self.limits.drainTimeout)) {
-      channel.close(promise: nil)
-    }
-    channel.closeFuture.whenComplete { _ in
-      drain.cancel()
-      cut.cancel()
     }
   }
 }
 
-extension TimeAmount {
-  /// The time from `start` to `end`: at least zero, at most a hundred years.
-  init(secondsFrom start: Date, until end: Date) {
-    self = .seconds(Int64(min(max(end.timeIntervalSince(start).rounded(.up), 0), 3_153_600_000)))
+extension Channel {
+  /// Calls `beginDraining` at `time`, or in a hundred years at most, and closes the channel after the drain timeout.
+  func scheduleEnd(at time: Date, now: Date, _ limits: TransportLimits, beginDraining: @escaping @Sendable () -> Void) {
+    let delay = TimeAmount.seconds(Int64(min(max(time.timeIntervalSince(now).rounded(.up), 0), 3_153_600_000)))
+    let drain = self.eventLoop.scheduleTask(in: delay, beginDraining)
+    let cut = self.eventLoop.scheduleTask(in: delay + TimeAmount(limits.drainTimeout)) { self.close(promise: nil) }
+    self.closeFuture.whenComplete { _ in
+      drain.cancel()
+      cut.cancel()
+    }
   }
 }

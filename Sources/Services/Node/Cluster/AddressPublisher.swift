@@ -132,14 +132,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
 
   /// The credential file as a process with the current state has it; nil when the file does not exist.
   private func credential(in volume: RemoteVolume) async throws -> (Inodes.FileID, CredentialFile)? {
-    let path = self.identity.path.description
-    let answer = try await volume.cluster.call(.read) { call in
-      let response = try await call.discovery.readCredential(.with { $0.path = path }, options: call.options)
-      guard case .credential(let answer)? = response.answer else {
-        throw SectorError.malformedAnswer("read_credential")
-      }
-      return answer
-    }
+    let answer = try await volume.readCredential(at: self.identity.path)
     guard !answer.credential.isEmpty else { return nil }
     return (
       try FileID(answer.fileID), try CredentialFile(bytes: Array(answer.credential))

@@ -70,10 +70,7 @@ package final class StopOrRestartRequest: Sendable {
         if isOver { continuation.resume() }
       }
     } onCancel: {
-      let waiters = self.state.withLock { state in
-        defer { state.waiters = [] }
-        return state.waiters
-      }
+      let waiters = self.state.withLock { exchange(&$0.waiters, with: []) }
       for waiter in waiters { waiter.resume() }
     }
   }

@@ -51,16 +51,7 @@ struct ParentCluster: Sendable {
   ) async throws(SectorError) -> [TreePath: CredentialEntry] {
     let volume = try await self.volume()
     let scope = self.home.path
-    let found = try await volume.cluster.call(.read) { call in
-      let request = Blocktree_V1_FindRequest.with {
-        $0.scope = scope.description
-        $0.kind = .contained
-      }
-      guard case .found(let found)? = try await call.discovery.find(request, options: call.options).answer else {
-        throw SectorError.malformedAnswer("find")
-      }
-      return found
-    }
+    let found = try await volume.findProcesses(in: scope)
     // A process that is missing from an outdated or incomplete list may still exist.
     guard !found.isStale else { throw .unreachable(self.home.directory.generation) }
     guard found.processes.count < DiscoveryLimits.foundProcessesMax else {
@@ -85,7 +76,31 @@ struct ParentCluster: Sendable {
   private func credential(
     at path: TreePath, of volume: RemoteVolume
   ) async throws(SectorError) -> CredentialEntry? {
-    let answer = try await volume.cluster.call(.read) { call in
+    let answer = try await volume.readCredential(at: path)
+    guard !answer.credential.isEmpty, let file = try? CredentialFile(bytes: Array(answer.credential)),
+      file.claims.domainPath.path == path, (try? file.verifyAsOfIssue(with: self.verifier)) != nil,
+      let id = try? FileID(answer.fileID), id.generation == self.home.directory.generation
+    else { return nil }
+    return CredentialEntry(fileID: id, directory: self.home.directory, credential: file)
+  }
+}
+
+extension RemoteVolume {
+  func findProcesses(in scope: TreePath) async throws(SectorError) -> Blocktree_V1_FoundProcesses {
+    try await self.cluster.call(.read) { call in
+      let request = Blocktree_V1_FindRequest.with {
+        $0.scope = scope.description
+        $0.kind = .contained
+      }
+      guard case .found(let found)? = try await call.discovery.find(request, options: call.options).answer else {
+        throw SectorError.malformedAnswer("find")
+      }
+      return found
+    }
+  }
+
+  func readCredential(at path: TreePath) async throws(SectorError) -> Blocktree_V1_CredentialAnswer {
+    try await self.cluster.call(.read) { call in
       let response = try await call.discovery.readCredential(
         .with { $0.path = path.description }, options: call.options)
       guard case .credential(let answer)? = response.answer else {
@@ -93,10 +108,5 @@ struct ParentCluster: Sendable {
       }
       return answer
     }
-    guard !answer.credential.isEmpty, let file = try? CredentialFile(bytes: Array(answer.credential)),
-      file.claims.domainPath.path == path, (try? file.verifyAsOfIssue(with: self.verifier)) != nil,
-      let id = try? FileID(answer.fileID), id.generation == self.home.directory.generation
-    else { return nil }
-    return CredentialEntry(fileID: id, directory: self.home.directory, credential: file)
   }
 }

@@ -17,17 +17,7 @@ struct ProcessCache: Sendable {
 
   /// Looks up the processes in a directory, and stores them. If no process answers, nothing changes.
   func updateProcesses(in directory: TreePath, asking volume: RemoteVolume) async {
-    let found = try? await volume.cluster.call(.read) { call in
-      let request = Blocktree_V1_FindRequest.with {
-        $0.scope = directory.description
-        $0.kind = .contained
-      }
-      guard case .found(let found)? = try await call.discovery.find(request, options: call.options).answer else {
-        throw SectorError.malformedAnswer("find")
-      }
-      return found
-    }
-    guard let found else { return }
+    guard let found = try? await volume.findProcesses(in: directory) else { return }
     let processes = found.processes.compactMap { process -> KnownProcess? in
       guard let path = try? TreePath(parsing: process.path), path.parent == directory else { return nil }
       return .init(
