@@ -3,7 +3,6 @@
 internal import Actors
 internal import ArgumentParser
 internal import Foundation
-private import Glibc
 
 /// `btbench messages`
 struct ActorMessagesCommand: AsyncParsableCommand {
@@ -144,10 +143,10 @@ struct ActorMessageBench: Sendable {
   private func measureIdleActors(_ runtime: ActorRuntime, _ figures: inout Figures) throws {
     var actors: [ActorRef<Message>] = []
     actors.reserveCapacity(self.idleActorCount)
-    let (before, begin) = (Self.residentByteCount, ContinuousClock.now)
+    let (before, begin) = (ProcessMemory.residentByteCount, ContinuousClock.now)
     for _ in 0..<self.idleActorCount { actors.append(try runtime.spawn { _ in Adder() }) }
     figures.add("actors.made", Double(self.idleActorCount) / ((ContinuousClock.now - begin) / .seconds(1)), "actors/s")
-    if let before, let after = Self.residentByteCount {
+    if let before, let after = ProcessMemory.residentByteCount {
       figures.add("actors.idle", Double(after - before) / Double(self.idleActorCount), "bytes each")
     }
   }
@@ -156,12 +155,5 @@ struct ActorMessageBench: Sendable {
   private static var processorSeconds: Double {
     // In POSIX, the unit is always a microsecond, regardless of the clock's resolution.
     Double(clock()) / 1e6
-  }
-
-  private static var residentByteCount: Int? {
-    guard let text = try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8) else { return nil }
-    return text.split(separator: " ").dropFirst().first.flatMap { Int($0) }.map {
-      $0 * Int(sysconf(Int32(_SC_PAGESIZE)))
-    }
   }
 }

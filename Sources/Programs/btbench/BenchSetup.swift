@@ -20,8 +20,7 @@ struct BenchSetup: Sendable {
     prepare: (BlocktreeCluster, inout RunResults) async throws -> Void = { _, _ in },
     measure: (BlocktreeCluster, inout RunResults) async throws -> Void
   ) async throws {
-    let site = try BlocktreeCluster(
-      memberCount, node: self.btnodePath, tool: self.btrpcPath, directory: self.domainDirectory)
+    let site = try BlocktreeCluster(memberCount, setup: self, directory: self.domainDirectory)
     let isPrepared = try await record.attempt(preparationName, log: site.log) { record in
       try await site.start()
       try await prepare(site, &record)

@@ -5,7 +5,7 @@ internal import Foundation
 private import Glibc
 
 /// Measures all phases in each run, including the baselines, so that compared figures are measured close together.
-struct NodeBench: Sendable {
+struct NodeBench: Bench {
   let setup: BenchSetup
   let scale: Scale
   let phases: [NodeBenchPhase]
@@ -13,7 +13,7 @@ struct NodeBench: Sendable {
   /// The directory with the load generator for grpc-go.
   let grpcLoadDirectory: String
 
-  private static let comparisons: [SystemComparison] = {
+  func comparisons(of figures: Figures) -> [SystemComparison] {
     let files = TLSBaseline.cipherSuites.map { SystemComparison.ReferenceFigure(name: "nginx", figure: $0.name) }
     return Self.smallCallComparisons(suffix: "", words: "")
       + Self.smallCallComparisons(suffix: BusyMachine.figureSuffix, words: " on a busy machine") + [
@@ -22,7 +22,7 @@ struct NodeBench: Sendable {
         SystemComparison("one process: large file, written", "transfer.write"),
         SystemComparison("one process: large file, read", "transfer.read", beside: files),
       ]
-  }()
+  }
 
   /// - Parameters:
   ///   - suffix: added to the figures' names.
@@ -42,11 +42,6 @@ struct NodeBench: Sendable {
     ] + reads
   }
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
-  }
-
   private var log: String { "\(self.setup.workDirectory)/node.log" }
 
   private var grpcBaseline: GRPCBaseline {
@@ -54,7 +49,7 @@ struct NodeBench: Sendable {
       scale: self.scale, programDirectory: self.grpcLoadDirectory, directory: "\(self.setup.workDirectory)/grpc")
   }
 
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     var nodes = 0
     // After a failure, the next phase gets a new node.
     var node: BenchNode?

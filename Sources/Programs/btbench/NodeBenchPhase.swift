@@ -41,14 +41,14 @@ enum NodeBenchPhase: String, BenchPart {
 /// The amount of work for each figure.
 struct Scale: Sendable, Codable {
   /// The duration of each load of small operations.
-  var loadMilliseconds: Int
+  var loadMilliseconds: Int = 0
   /// The size of the large file, and of the files in comparable baselines.
-  var transferByteCount: Int
-  var fileCount: Int
+  var transferByteCount: Int = 0
+  var fileCount: Int = 0
   /// The number of inodes from which sectors are read.
-  var readInodeCount: Int
+  var readInodeCount: Int = 0
   /// The number of bytes written in pieces of 4 KiB, each with a sync.
-  var syncedByteCount: Int
+  var syncedByteCount: Int = 0
 
   static let full = Scale(
     loadMilliseconds: 2_000, transferByteCount: 1 << 30, fileCount: 2_000, readInodeCount: 8_192,

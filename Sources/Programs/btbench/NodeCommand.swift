@@ -27,12 +27,10 @@ struct NodeCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 3) { setup in
-      let phases = NodeBenchPhase.selected(by: self.only)
-      let bench = NodeBench(
-        setup: setup, scale: self.common.quick ? .quick : .full, phases: phases,
+      NodeBench(
+        setup: setup, scale: self.common.quick ? .quick : .full, phases: NodeBenchPhase.selected(by: self.only),
         btbenchPath: "\(BTBench.programDirectory)/btbench",
         grpcLoadDirectory: self.grpc)
-      return await bench.run()
     }
   }
 }

@@ -33,7 +33,7 @@ struct NodeOptions: ParsableArguments {
   ///   - runCount: the number of runs that the user chose.
   ///   - defaultRunCount: the number of runs if the user chose none, and did not pass `--quick`.
   func measureAndPrint(
-    runCount: Int?, default defaultRunCount: Int, _ measure: @escaping @Sendable (BenchSetup) async -> Report
+    runCount: Int?, default defaultRunCount: Int, _ makeBench: (BenchSetup) -> any Bench
   ) async throws {
     let directory = try BTBench.makeWorkDirectory(in: self.dir)
     defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -41,6 +41,10 @@ struct NodeOptions: ParsableArguments {
       runCount: runCount ?? (self.quick ? 1 : defaultRunCount), workDirectory: directory,
       btnodePath: self.customBtnodePath ?? "\(BTBench.programDirectory)/btnode",
       btrpcPath: self.customBtrpcPath ?? "\(BTBench.programDirectory)/btrpc")
-    try await BTBench.cancelOnSignal { await measure(setup) }.show(json: self.json)
+    let bench: any Bench = makeBench(setup)
+    let record = try await BTBench.cancelOnSignal { await RunResults.gather { try await bench.run(&$0) } }
+    let comparisons = bench.comparisons(of: record.figures)
+    try Report(scale: bench.scale, roundCount: setup.runCount, comparisons: comparisons, runResults: record)
+      .show(json: self.json)
   }
 }

@@ -10,12 +10,12 @@ struct NodePrograms: Sendable {
   let log: String
 
   /// - Throws: if a program is missing.
-  init(node: String, tool: String, log: String) throws {
-    for program in [node, tool] where !FileManager.default.isExecutableFile(atPath: program) {
+  init(_ setup: BenchSetup, log: String) throws {
+    for program in [setup.btnodePath, setup.btrpcPath] where !FileManager.default.isExecutableFile(atPath: program) {
       throw BenchFailure("\(program) is missing")
     }
-    self.btnodePath = node
-    self.btrpcPath = tool
+    self.btnodePath = setup.btnodePath
+    self.btrpcPath = setup.btrpcPath
     self.log = log
   }
 

@@ -65,9 +65,7 @@ struct AlternatingClusters: Sendable {
     let cluster: any MeasuredCluster =
       switch system {
       case .etcd: try await EtcdCluster(self.memberCount, programs: self.etcdDirectory, directory: directory)
-      case .blocktree:
-        try BlocktreeCluster(
-          self.memberCount, node: self.setup.btnodePath, tool: self.setup.btrpcPath, directory: directory)
+      case .blocktree: try BlocktreeCluster(self.memberCount, setup: self.setup, directory: directory)
       }
     do {
       try await cluster.start()

@@ -23,9 +23,9 @@ struct BlocktreeCluster: MeasuredCluster {
   private static let statusTimeout = Duration.seconds(2)
 
   /// - Parameter directory: on the disk to be measured; must not exist.
-  init(_ count: Int, node: String, tool: String, directory: String) throws {
+  init(_ count: Int, setup: BenchSetup, directory: String) throws {
     self.members = MemberProcesses(count)
-    self.programs = try NodePrograms(node: node, tool: tool, log: "\(directory)/log")
+    self.programs = try NodePrograms(setup, log: "\(directory)/log")
     self.homeDirectory = directory
   }
 

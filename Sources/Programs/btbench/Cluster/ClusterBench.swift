@@ -29,7 +29,7 @@ enum ClusterSystem: String, CaseIterable, Sendable, ExpressibleByArgument {
 }
 
 /// Measures clusters in alternation: each load on one is followed by the same load on the other.
-struct ClusterBench: Sendable {
+struct ClusterBench: Bench {
   let setup: BenchSetup
   let phases: [ClusterPhase]
   let systems: [ClusterSystem]
@@ -43,7 +43,7 @@ struct ClusterBench: Sendable {
   let preparationMilliseconds: Int
   let idleTime: Duration
   /// The sizes of the file loads.
-  let fileLoadScale: Scale
+  let scale: Scale
   /// The directory with `etcd` and `etcdload`.
   let etcdDirectory: String
 
@@ -52,7 +52,7 @@ struct ClusterBench: Sendable {
 
   // MARK: Comparisons
 
-  private var comparisons: [SystemComparison] {
+  func comparisons(of figures: Figures) -> [SystemComparison] {
     let loads = [("puts", LoadSpecification.Operation.put), ("reads", .get)].flatMap { words, operation in
       self.inFlightCounts.flatMap { inFlight in
         let figure = "\(operation.rawValue).\(inFlight)"
@@ -80,13 +80,7 @@ struct ClusterBench: Sendable {
 
   // MARK: Runs
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(
-      scale: self.fileLoadScale, roundCount: self.setup.runCount, comparisons: self.comparisons, runResults: record)
-  }
-
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     var layouts: [String: [LoadLayout]] = [:]
     defer {
       for (name, layouts) in layouts.sorted(by: { $0.key < $1.key }) {
@@ -133,7 +127,7 @@ struct ClusterBench: Sendable {
           if phase == .transfer, self.systems.count > 1 {
             try await record.attempt("run \(run), nginx") { record in
               let baseline = TLSBaseline(
-                transferByteCount: self.fileLoadScale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
+                transferByteCount: self.scale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
               try await baseline.measure(&record.figures)
             }
           }
@@ -225,9 +219,9 @@ struct ClusterBench: Sendable {
     }
     let before = (time: ContinuousClock.now, processor: ProcessorTime.of(site.members.pids))
     switch phase {
-    case .transfer: try await site.withFileLoads(leader, self.fileLoadScale) { try await $0.measureLargeFile(&own) }
+    case .transfer: try await site.withFileLoads(leader, self.scale) { try await $0.measureLargeFile(&own) }
     case .files:
-      try await site.withFileLoads(leader, self.fileLoadScale) {
+      try await site.withFileLoads(leader, self.scale) {
         try await $0.measureSmallFiles(&own)
         try await $0.measureWatch(&own)
         if let follower = site.members.indices.first(where: { $0 != leader }) {
@@ -247,7 +241,7 @@ struct ClusterBench: Sendable {
   /// which writes small files one after the other, each durably.
   private func measureStoreRecovery(_ site: BlocktreeCluster, _ leader: Int, _ figures: inout Figures) async throws {
     let member = site.members.indices.first { $0 != leader } ?? leader
-    try await site.withFileLoads(leader, self.fileLoadScale) { files in
+    try await site.withFileLoads(leader, self.scale) { files in
       let path = "\(files.directory)/kept"
       let byteCount = try await files.writeLargeFile(to: path)
       try await site.members.kill(member)

@@ -61,7 +61,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.runs, default: 3) { setup in
-      let bench = ClusterBench(
+      ClusterBench(
         setup: setup, phases: ClusterPhase.selected(by: self.only),
         systems: ClusterSystem.allCases.filter { self.onlySystem == nil || self.onlySystem == $0 },
         memberCount: self.members,
@@ -69,9 +69,8 @@ struct ClusterCommand: AsyncParsableCommand {
         inFlightCounts: self.inFlightCounts.isEmpty ? [1, 16, 64, 256] : self.inFlightCounts,
         loadMilliseconds: self.common.quick ? 300 : 2_000, preparationMilliseconds: self.common.quick ? 400 : 1_500,
         idleTime: .seconds(self.common.quick ? 1 : 10),
-        fileLoadScale: self.common.quick ? .quick : .full,
+        scale: self.common.quick ? .quick : .full,
         etcdDirectory: self.etcd)
-      return await bench.run()
     }
   }
 }

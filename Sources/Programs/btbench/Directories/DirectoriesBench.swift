@@ -15,7 +15,7 @@ enum DirectoryPhase: String, BenchPart {
 }
 
 /// Compares a large directory with a small one, in a cluster of three processes.
-struct DirectoriesBench: Sendable {
+struct DirectoriesBench: Bench {
   let setup: BenchSetup
   let phases: [DirectoryPhase]
   /// `fileCount` is the number of names in the large directory.
@@ -41,12 +41,9 @@ struct DirectoriesBench: Sendable {
       beside: [.init(name: "\(Format.number(Double(Self.smallNameCount))) names", figure: "\(figure).\(Size.small)")])
   }
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
-  }
+  func comparisons(of figures: Figures) -> [SystemComparison] { Self.comparisons }
 
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     try await self.setup.withCluster(
       preparationName: "creation of the names", &record, prepare: self.fill, measure: self.measureRuns)
   }

@@ -31,12 +31,11 @@ struct DirectoriesCommand: AsyncParsableCommand {
   func run() async throws {
     // The quick number is just enough for the format of large directories.
     let scale = Scale(
-      loadMilliseconds: self.common.quick ? 100 : 3_000, transferByteCount: 0,
-      fileCount: self.names ?? (self.common.quick ? 12_000 : 1_000_000), readInodeCount: 0, syncedByteCount: 0)
+      loadMilliseconds: self.common.quick ? 100 : 3_000,
+      fileCount: self.names ?? (self.common.quick ? 12_000 : 1_000_000))
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 5) { setup in
-      let bench = DirectoriesBench(
+      DirectoriesBench(
         setup: setup, phases: DirectoryPhase.selected(by: self.only), scale: scale)
-      return await bench.run()
     }
   }
 }

@@ -16,7 +16,7 @@ enum LeaseScenario: String, BenchPart {
 }
 
 /// Measures failover in a cluster of three processes while many clients hold leases, and some of them are stopped.
-struct LeasesBench: Sendable {
+struct LeasesBench: Bench {
   let setup: BenchSetup
   let scenarios: [LeaseScenario]
   /// `fileCount` is the number of holders, at least 2. The load time is the duration of a trial.
@@ -43,12 +43,9 @@ struct LeasesBench: Sendable {
   /// The holders with lower numbers are stopped.
   private var firstRunningHolder: Int { min(Self.stoppedCountMax, self.scale.fileCount / 2) }
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
-  }
+  func comparisons(of figures: Figures) -> [SystemComparison] { Self.comparisons }
 
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     try await self.setup.withCluster(
       &record, prepare: { site, _ in try await self.prepare(site) }, measure: self.measureRuns)
   }

@@ -34,12 +34,11 @@ struct LeasesCommand: AsyncParsableCommand {
   func run() async throws {
     // A full trial outlasts the leases of the stopped holders.
     let scale = Scale(
-      loadMilliseconds: self.common.quick ? 4_000 : 12_000, transferByteCount: 0,
-      fileCount: self.holders ?? (self.common.quick ? 20 : 1_000), readInodeCount: 0, syncedByteCount: 0)
+      loadMilliseconds: self.common.quick ? 4_000 : 12_000,
+      fileCount: self.holders ?? (self.common.quick ? 20 : 1_000))
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 5) { setup in
-      let bench = LeasesBench(
+      LeasesBench(
         setup: setup, scenarios: LeaseScenario.selected(by: self.only), scale: scale)
-      return await bench.run()
     }
   }
 }

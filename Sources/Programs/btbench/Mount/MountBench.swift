@@ -17,7 +17,7 @@ enum MountPhase: String, BenchPart {
 }
 
 /// Measures a mounted directory with ordinary file operations, as other programs use it.
-struct MountBench: Sendable {
+struct MountBench: Bench {
   let setup: BenchSetup
   let phases: [MountPhase]
   let folderKinds: [FolderKind]
@@ -27,10 +27,8 @@ struct MountBench: Sendable {
   let memberCount: Int
   let sshdPath: String
 
-  static let full = Scale(
-    loadMilliseconds: 5_000, transferByteCount: 1 << 30, fileCount: 10_000, readInodeCount: 0, syncedByteCount: 0)
-  static let quick = Scale(
-    loadMilliseconds: 100, transferByteCount: 8 << 20, fileCount: 100, readInodeCount: 0, syncedByteCount: 0)
+  static let full = Scale(loadMilliseconds: 5_000, transferByteCount: 1 << 30, fileCount: 10_000)
+  static let quick = Scale(loadMilliseconds: 100, transferByteCount: 8 << 20, fileCount: 100)
 
   private static let comparedFigures = [
     ("large file, written", "large.write"), ("large file, read", "large.read"),
@@ -42,9 +40,9 @@ struct MountBench: Sendable {
   ]
 
   /// Compares each measured figure of our mounts with the disk, and with sshfs if that was measured.
-  private static func comparisons(of figures: Figures) -> [SystemComparison] {
+  func comparisons(of figures: Figures) -> [SystemComparison] {
     FolderKind.allCases.filter { $0.mountOptions != nil }.flatMap { kind in
-      self.comparedFigures.filter { figures["\($0.1).\(kind)"] != nil }.flatMap { name, figure in
+      Self.comparedFigures.filter { figures["\($0.1).\(kind)"] != nil }.flatMap { name, figure in
         func comparison(_ title: String, with other: FolderKind) -> SystemComparison {
           SystemComparison(title, "\(figure).\(kind)", beside: [.init(name: other.text, figure: "\(figure).\(other)")])
         }
@@ -57,14 +55,7 @@ struct MountBench: Sendable {
 
   private var log: String { "\(self.setup.workDirectory)/log" }
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(
-      scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons(of: record.figures),
-      runResults: record)
-  }
-
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     let archive = TarAndGitLoads(
       archiveDirectory: "\(self.setup.workDirectory)/archive", fileCount: self.scale.fileCount, log: self.log)
     if self.phases.contains(.tree) { try await archive.makeArchive() }

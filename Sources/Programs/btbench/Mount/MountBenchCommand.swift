@@ -39,12 +39,11 @@ struct MountBenchCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 3) { setup in
-      let bench = MountBench(
+      MountBench(
         setup: setup, phases: MountPhase.selected(by: self.only),
         folderKinds: FolderKind.selected(by: self.kinds),
         scale: self.common.quick ? MountBench.quick : MountBench.full,
         gitPause: self.common.quick ? .milliseconds(100) : .seconds(6), memberCount: self.members, sshdPath: self.sshd)
-      return await bench.run()
     }
   }
 }

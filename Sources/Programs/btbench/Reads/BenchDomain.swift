@@ -22,13 +22,11 @@ struct BenchDomain: Sendable {
 
   private static let processTimeout = Duration.seconds(60)
 
-  /// - Parameters:
-  ///   - limit: the maximum number of processes.
-  ///   - directory: on the disk to be measured; must not exist.
-  init(_ limit: Int, node: String, tool: String, directory: String) throws {
+  /// - Parameter limit: the maximum number of processes.
+  init(_ limit: Int, setup: BenchSetup) throws {
     self.members = MemberProcesses(limit)
-    self.programs = try NodePrograms(node: node, tool: tool, log: "\(directory)/log")
-    self.homeDirectory = directory
+    self.programs = try NodePrograms(setup, log: "\(setup.domainDirectory)/log")
+    self.homeDirectory = setup.domainDirectory
   }
 
   /// The file for the programs' standard error.

@@ -4,31 +4,24 @@ internal import BlocktreeClient
 internal import Foundation
 
 /// Measures reads of equal files that are served and stored by different processes. The clients alternate.
-struct ReadRoutesBench: Sendable {
+struct ReadRoutesBench: Bench {
   let setup: BenchSetup
   let scale: Scale
   let memberCount: Int
   let searchDelegationDepth: Int
 
-  static let full = Scale(
-    loadMilliseconds: 200, transferByteCount: 64 << 20, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
-  static let quick = Scale(
-    loadMilliseconds: 40, transferByteCount: 4 << 20, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
+  static let full = Scale(loadMilliseconds: 200, transferByteCount: 64 << 20)
+  static let quick = Scale(loadMilliseconds: 40, transferByteCount: 4 << 20)
 
   /// The number of reads by one client before the next client's turn.
   private static let readsPerTurn = 16
   /// The number of new clients in each round, for each route.
   private static let newClientCount = 3
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: [], runResults: record)
-  }
+  func comparisons(of figures: Figures) -> [SystemComparison] { [] }
 
-  private func run(_ record: inout RunResults) async throws {
-    var domain = try BenchDomain(
-      2 * self.memberCount + self.searchDelegationDepth, node: self.setup.btnodePath, tool: self.setup.btrpcPath,
-      directory: self.setup.domainDirectory)
+  func run(_ record: inout RunResults) async throws {
+    var domain = try BenchDomain(2 * self.memberCount + self.searchDelegationDepth, setup: self.setup)
     try await record.attempt("reads", log: domain.log) { try await self.measure(&domain, &$0) }
     try await record.attempt("end of the processes", log: domain.log) { _ in try await domain.stop() }
   }

@@ -34,10 +34,9 @@ struct ReadsCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.repetition.rounds, default: 15) { setup in
-      let bench = ReadRoutesBench(
+      ReadRoutesBench(
         setup: setup, scale: self.common.quick ? ReadRoutesBench.quick : ReadRoutesBench.full,
         memberCount: self.members, searchDelegationDepth: self.depth ?? (self.common.quick ? 2 : 4))
-      return await bench.run()
     }
   }
 }

@@ -7,7 +7,7 @@ internal import Node
 
 /// Measures messages and reads with one process, over a direct connection and over a relay. Measures the same messages
 /// with other systems. The measurements alternate.
-struct DirectAndRelayedBench: Sendable {
+struct DirectAndRelayedBench: Bench {
   let setup: BenchSetup
   let scale: Scale
   /// Whether to measure files and the relay. Messages are always measured.
@@ -17,10 +17,8 @@ struct DirectAndRelayedBench: Sendable {
   /// The directory with NATS, Erlang and their load generators.
   let referenceSystemsDirectory: String
 
-  static let full = Scale(
-    loadMilliseconds: 500, transferByteCount: 1 << 30, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
-  static let quick = Scale(
-    loadMilliseconds: 40, transferByteCount: 16 << 20, fileCount: 0, readInodeCount: 0, syncedByteCount: 0)
+  static let full = Scale(loadMilliseconds: 500, transferByteCount: 1 << 30)
+  static let quick = Scale(loadMilliseconds: 40, transferByteCount: 16 << 20)
 
   private static let comparisonsWithMessagingSystems: [SystemComparison] = [
     ("", ""), (BusyMachine.figureSuffix, " on a busy machine"),
@@ -43,19 +41,13 @@ struct DirectAndRelayedBench: Sendable {
   private static let smallContent = PseudorandomData.bytes(FileLoads.smallByteCount)
   private static let largeFilePiece = PseudorandomData.bytes(FileLoads.pieceByteCount)
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(
-      scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisonsWithMessagingSystems,
-      runResults: record)
-  }
+  func comparisons(of figures: Figures) -> [SystemComparison] { Self.comparisonsWithMessagingSystems }
 
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     if self.includesFilesAndRelay {
       record.addNote("Client, relay and target share this machine's processors, so they compete for them.")
     }
-    var domain = try BenchDomain(
-      2, node: self.setup.btnodePath, tool: self.setup.btrpcPath, directory: self.setup.domainDirectory)
+    var domain = try BenchDomain(2, setup: self.setup)
     try await record.attempt("relay", log: domain.log) { try await self.measure(&domain, &$0) }
     try await record.attempt("end of the processes", log: domain.log) { _ in try await domain.stop() }
   }

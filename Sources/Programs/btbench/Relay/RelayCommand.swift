@@ -30,12 +30,11 @@ struct RelayCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.repetition.rounds, default: 7) { setup in
-      let bench = DirectAndRelayedBench(
+      DirectAndRelayedBench(
         setup: setup, scale: self.common.quick ? DirectAndRelayedBench.quick : DirectAndRelayedBench.full,
         includesFilesAndRelay: !self.onlyMessages, btbenchPath: "\(BTBench.programDirectory)/btbench",
         referenceSystemsDirectory: self.peers
       )
-      return await bench.run()
     }
   }
 }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Foundation
-private import Glibc
 internal import Routes
 internal import Trust
 
@@ -53,7 +52,7 @@ struct TrieFigures: Encodable, Sendable {
     let below = sample.compactMap { Self.scope($0, of: siteCount, suffix: "/src/main.swift") }
     let nowhere = sample.compactMap { try? TreePath(parsing: "/elsewhere-\($0)/users") }
 
-    let before = Self.residentByteCount
+    let before = ProcessMemory.residentByteCount
     var trie = RouteTrie(limits: RouteLimits(byteCountMax: 4 << 30), seed: 7)
     let clock = ContinuousClock()
     var insertion = Duration.zero
@@ -63,7 +62,7 @@ struct TrieFigures: Encodable, Sendable {
       trie.insert(routes[number % siteCount], for: .filesystem, at: scope, now: now)
       insertion += clock.now - begin
     }
-    let after = Self.residentByteCount
+    let after = ProcessMemory.residentByteCount
     let count = Double(trie.count)
     let counted = Double(trie.byteCount) / count
 
@@ -101,14 +100,6 @@ struct TrieFigures: Encodable, Sendable {
       let address = try? NetworkAddress(host: "node-\(number).site-\(site).example.org", port: 7777)
     else { return nil }
     return KnownProcess(path: path, services: [.sector, .filesystem], addresses: [address])
-  }
-
-  /// The resident memory of this process (proc(5), statm).
-  private static var residentByteCount: Int? {
-    guard let text = try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8) else { return nil }
-    return text.split(separator: " ").dropFirst().first.flatMap { Int($0) }.map {
-      $0 * Int(sysconf(Int32(_SC_PAGESIZE)))
-    }
   }
 
   private static func text(_ value: Double) -> String { String(format: value < 10 ? "%.2f" : "%.0f", value) }

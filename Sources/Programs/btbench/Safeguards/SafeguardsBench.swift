@@ -15,16 +15,14 @@ enum SafeguardPhase: String, BenchPart {
 }
 
 /// Measures former versions, limits on space and `btrpc backup get`, in a cluster of three processes.
-struct SafeguardsBench: Sendable {
+struct SafeguardsBench: Bench {
   let setup: BenchSetup
   let phases: [SafeguardPhase]
   /// `transferByteCount` is the size of the backup.
   let scale: Scale
 
-  static let full = Scale(
-    loadMilliseconds: 0, transferByteCount: 5 << 30, fileCount: 1_000, readInodeCount: 0, syncedByteCount: 0)
-  static let quick = Scale(
-    loadMilliseconds: 0, transferByteCount: 16 << 20, fileCount: 20, readInodeCount: 0, syncedByteCount: 0)
+  static let full = Scale(transferByteCount: 5 << 30, fileCount: 1_000)
+  static let quick = Scale(transferByteCount: 16 << 20, fileCount: 20)
 
   private static let comparisons = [
     SystemComparison(
@@ -34,12 +32,9 @@ struct SafeguardsBench: Sendable {
     SystemComparison("one file of 10 MB out of a backup", "backup.get"),
   ]
 
-  func run() async -> Report {
-    let record = await RunResults.gather { try await self.run(&$0) }
-    return Report(scale: self.scale, roundCount: self.setup.runCount, comparisons: Self.comparisons, runResults: record)
-  }
+  func comparisons(of figures: Figures) -> [SystemComparison] { Self.comparisons }
 
-  private func run(_ record: inout RunResults) async throws {
+  func run(_ record: inout RunResults) async throws {
     try await self.setup.withCluster(
       &record, prepare: { site, _ in try await site.raiseFormat() }, measure: self.measurePhases)
   }

@@ -24,10 +24,9 @@ struct SafeguardsCommand: AsyncParsableCommand {
 
   func run() async throws {
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 7) { setup in
-      let bench = SafeguardsBench(
+      SafeguardsBench(
         setup: setup, phases: SafeguardPhase.selected(by: self.only),
         scale: self.common.quick ? SafeguardsBench.quick : SafeguardsBench.full)
-      return await bench.run()
     }
   }
 }
