@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 private import Glibc
 internal import Signals
 
 /// The command line of a Blocktree domain.
 @main
-package struct Btrpc: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct Btrpc: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "btrpc",
     abstract: "Work with the files, processes and users of a Blocktree domain.",
     discussion: """
@@ -60,9 +60,7 @@ package struct Btrpc: AsyncParsableCommand {
     ])
 
   // Also declared here, so that the options may precede the name of the subcommand.
-  @OptionGroup package var options: GlobalOptions
-
-  package init() {}
+  @OptionGroup var options: GlobalOptions
 
   /// The arguments, with bytes that are not valid text encoded by ``LocalNameEncoding``. Swift's own list replaces such
   /// bytes, so that files with such names could not be found.
@@ -81,7 +79,7 @@ package struct Btrpc: AsyncParsableCommand {
       }
   }
 
-  package static func main() async {
+  static func main() async {
     // Ignore these signals: the failed write reports a closed pipe or an exceeded file size limit.
     signal(SIGPIPE, SIG_IGN)
     signal(SIGXFSZ, SIG_IGN)

@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Trees
-package import ArgumentParser
+internal import Trees
+internal import ArgumentParser
 internal import BlocktreeClient
 
 /// Selects the cluster of a command.
-package struct ClusterScope: ParsableArguments {
+struct ClusterScope: ParsableArguments {
   @Option(
     name: [.customLong("path"), .customLong("scope")],
     help: ArgumentHelp(
       "The cluster that stores new files of this directory (default: the cluster of the profile's first process).",
       valueName: "path"), completion: RemotePath.completion, transform: RemotePath.parse)
-  package var path: RemotePath?
-
-  package init() {}
+  var path: RemotePath?
 
   func cluster(_ client: Client) async throws -> ClusterClient {
     guard let path else { return client.cluster }

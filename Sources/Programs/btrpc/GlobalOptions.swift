@@ -1,52 +1,50 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import FoundationEssentials
 
 /// The options of every command.
-package struct GlobalOptions: ParsableArguments {
+struct GlobalOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp(
       "The profile directory (default: $BLOCKTREE_PROFILE, then $XDG_CONFIG_HOME/blocktree, then ~/.config/blocktree).",
       valueName: "dir"),
     completion: .directory)
-  package var profile: String?
+  var profile: String?
 
   @Option(
     help: ArgumentHelp(
       "Start from this address instead of the profile's; may be repeated.", valueName: "host:port"))
-  package var address: [String] = []
+  var address: [String] = []
 
   @Option(
     help: ArgumentHelp(
       "The DNS name for finding processes if none can be reached, instead of the profile's.",
       valueName: "name"))
-  package var dns: String?
+  var dns: String?
 
   @Option(
     help: ArgumentHelp(
       "Give up an operation after this many seconds, or a transfer when no data has arrived for that long.",
       valueName: "seconds"))
-  package var timeout: Double = 30
+  var timeout: Double = 30
 
   @Flag(help: "Make calls without the profile's identity.")
-  package var anonymous = false
+  var anonymous = false
 
   @Flag(help: "Print results as JSON.")
-  package var json = false
+  var json = false
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.timeout > 0, self.timeout <= 86_400 else {
       throw ValidationError("The timeout must be a number of seconds, at most 86400.")
     }
   }
 
   /// The path of the profile.
-  package var profileDirectory: String {
+  var profileDirectory: String {
     self.profile ?? Profile.defaultDirectory(environment: ProcessInfo.processInfo.environment)
   }
 
@@ -84,14 +82,14 @@ package struct GlobalOptions: ParsableArguments {
 }
 
 /// A command that connects to a domain.
-package protocol ClientCommand: AsyncParsableCommand {
+protocol ClientCommand: AsyncParsableCommand {
   var options: GlobalOptions { get }
 
   func run(_ client: Client) async throws
 }
 
 extension ClientCommand {
-  package func run() async throws { try await self.connectAndRun() }
+  func run() async throws { try await self.connectAndRun() }
 
   /// Connects, and runs the command.
   func connectAndRun() async throws {

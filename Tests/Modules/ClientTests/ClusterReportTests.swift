@@ -7,7 +7,8 @@ import BlocktreeSchema
 import Foundation
 import SwiftProtobuf
 import Testing
-import btrpc
+
+@testable import btrpc
 
 @Suite("The report of a cluster")
 struct ClusterReportTests {

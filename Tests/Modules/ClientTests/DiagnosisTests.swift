@@ -11,7 +11,8 @@ import SwiftProtobuf
 import Testing
 import Transport
 import Trust
-import btrpc
+
+@testable import btrpc
 
 /// Tests the conclusions that `btrpc doctor` draws from facts.
 @Suite("The diagnosis of a domain")

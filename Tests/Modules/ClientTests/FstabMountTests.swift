@@ -3,7 +3,8 @@
 import Trees
 import ArgumentParser
 import Testing
-import btrpc
+
+@testable import btrpc
 
 @Suite("Lines of /etc/fstab")
 struct FstabMountTests {

@@ -8,7 +8,8 @@ import Foundation
 import Synchronization
 import TestDomains
 import Testing
-import btrpc
+
+@testable import btrpc
 
 @Suite("Changing keys and permissions", .timeLimit(.minutes(15)))
 struct KeysTests {

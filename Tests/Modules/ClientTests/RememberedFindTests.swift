@@ -10,7 +10,8 @@ import TestDomains
 import TestSupport
 import Testing
 import Trust
-import btrpc
+
+@testable import btrpc
 
 @Suite("Cached lookups of a client", .timeLimit(.minutes(15)))
 struct RememberedFindTests {

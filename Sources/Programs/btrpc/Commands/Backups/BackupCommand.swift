@@ -2,13 +2,13 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc backup`
-package struct BackupCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "backup",
     abstract: "Make backups, now or on a schedule, and get files out of them.",
     discussion: """
@@ -27,13 +27,11 @@ package struct BackupCommand: AsyncParsableCommand {
       BackupCreate.self, BackupList.self, BackupGet.self, BackupVerify.self, BackupPrune.self, BackupRemove.self,
       BackupExport.self, BackupSchedule.self, ScheduledBackupRun.self,
     ])
-
-  package init() {}
 }
 
 /// `btrpc backup create`
-package struct BackupCreate: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupCreate: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "create",
     abstract: "Make a backup now.",
     discussion: """
@@ -46,14 +44,12 @@ package struct BackupCreate: ClientCommand {
         btrpc backup create --target-profile ~/friend bt://DOMAIN/people/ann/backups
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var scope: ClusterScope
   @OptionGroup var target: BackupTargetOptions
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
-
-  package init() {}
 
   private struct Report: Encodable {
     var id: String
@@ -65,7 +61,7 @@ package struct BackupCreate: ClientCommand {
     var damagedFiles: [String]?
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let progress = Progress("backup", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let note = progress.makeFileCallback()
@@ -102,8 +98,8 @@ package struct BackupCreate: ClientCommand {
 }
 
 /// `btrpc backup list`
-package struct BackupList: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupList: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the backups at a target, the oldest first, or the files in a backup.",
     discussion: """
@@ -116,7 +112,7 @@ package struct BackupList: AsyncParsableCommand {
         btrpc backup list /mnt/disk/backups /home/ann/letter.txt --versions
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
   @OptionGroup var reading: BackupReadingOptions
 
@@ -127,9 +123,7 @@ package struct BackupList: AsyncParsableCommand {
     help: "A directory or file in the backup.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.path == nil else { return }
     guard self.reading.isEmpty, !self.listsVersions else { throw ValidationError("Name the path to list.") }
   }
@@ -152,7 +146,7 @@ package struct BackupList: AsyncParsableCommand {
     var damagedFiles: [String]?
   }
 
-  package func run() async throws {
+  func run() async throws {
     if let path {
       let list = BackupFileList(path: path, options: self.options, target: self.target, reading: self.reading)
       return self.listsVersions ? try await list.printVersions() : try await list.printFiles()
@@ -200,8 +194,8 @@ package struct BackupList: AsyncParsableCommand {
 }
 
 /// `btrpc backup verify`
-package struct BackupVerify: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupVerify: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "verify",
     abstract: "Check all backups at a target, and restore one as a trial.",
     discussion: """
@@ -215,7 +209,7 @@ package struct BackupVerify: AsyncParsableCommand {
       Exit status: 0 when all is well, 1 when something is damaged.
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
 
   @Argument(help: "The backup to restore (default: the last).")
@@ -228,8 +222,6 @@ package struct BackupVerify: AsyncParsableCommand {
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
-
-  package init() {}
 
   private struct Report: Encodable {
     var restored: String
@@ -255,7 +247,7 @@ package struct BackupVerify: AsyncParsableCommand {
     }
   }
 
-  package func run() async throws {
+  func run() async throws {
     let progress = Progress("verify", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
@@ -307,8 +299,8 @@ package struct BackupVerify: AsyncParsableCommand {
 }
 
 /// `btrpc backup export`
-package struct BackupExport: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupExport: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "export",
     abstract: "Write one backup to a single, complete file.",
     discussion: """
@@ -320,7 +312,7 @@ package struct BackupExport: AsyncParsableCommand {
         btrpc backup export /mnt/disk/backups --id 2026-12-22T02-00-05Z - | zstd > saved.zst
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
 
   @Option(help: "The backup (default: the last).")
@@ -329,9 +321,7 @@ package struct BackupExport: AsyncParsableCommand {
   @Argument(help: ArgumentHelp("The file to create; - is standard output.", valueName: "file"), completion: .file())
   var file: String
 
-  package init() {}
-
-  package func run() async throws {
+  func run() async throws {
     let (wanted, file) = (self.id, self.file)
     let id = try await self.target.withStore(self.options) { store in
       let (id, backup) = try await BackupVerify.chooseBackup(wanted, in: store)

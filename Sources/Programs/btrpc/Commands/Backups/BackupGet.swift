@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 
 /// `btrpc backup get`
-package struct BackupGet: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupGet: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Copy files and directories out of a backup.",
     usage: "btrpc backup get <target> <path> ... [<local>] [--at <time>]",
@@ -27,7 +27,7 @@ package struct BackupGet: AsyncParsableCommand {
         btrpc backup get bt://DOMAIN/people/ann/backups /plan.txt --target-profile ~/friend
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
   @OptionGroup var reading: BackupReadingOptions
 
@@ -44,11 +44,9 @@ package struct BackupGet: AsyncParsableCommand {
       valueName: "paths"), completion: RemotePath.completionWithLocalPaths)
   var paths: [String]
 
-  package init() {}
-
   private var sourceArguments: ArraySlice<String> { self.paths.count == 1 ? self.paths[...] : self.paths.dropLast() }
 
-  package func validate() throws {
+  func validate() throws {
     let sources = try self.sourceArguments.map(RemotePath.parse)
     // Unlike other directories, / has no name for a new folder here.
     guard self.paths.count > 1 || sources.first?.name != nil else {
@@ -56,7 +54,7 @@ package struct BackupGet: AsyncParsableCommand {
     }
   }
 
-  package func run() async throws {
+  func run() async throws {
     let sources = try self.sourceArguments.map(RemotePath.parse)
     let destination = self.paths.count == 1 ? "." : self.paths.last ?? "."
     let hasFailed = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
@@ -64,9 +62,7 @@ package struct BackupGet: AsyncParsableCommand {
       defer { StaleBackupReport.printWarnings(source.tree) }
       guard destination == "-" else { return try await self.copy(sources, to: destination, source) }
       for path in sources {
-        try await withErrorPath(path.text) {
-          try await StandardOutputErrors.translateBrokenPipe { try await source.printFile(path.text) }
-        }
+        try await StandardOutputErrors.translate(for: path.text) { try await source.printFile(path.text) }
       }
       return false
     }

@@ -2,12 +2,12 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 
 /// `btrpc backup prune`
-package struct BackupPrune: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupPrune: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "prune",
     abstract: "Remove old backups, and the data that only they use.",
     discussion: """
@@ -21,22 +21,20 @@ package struct BackupPrune: AsyncParsableCommand {
         btrpc backup prune /mnt/disk/backups --keep-last 3 --dry-run
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
   @OptionGroup var retention: RetentionOptions
 
   @Flag(name: .long, help: "Only print which backups would be removed.")
   var dryRun = false
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.retention.retention?.isEmpty == false else {
       throw ValidationError("Say which to keep, such as --keep-daily 7 --keep-weekly 4.")
     }
   }
 
-  package func run() async throws {
+  func run() async throws {
     let (retention, dryRun) = (self.retention.retention ?? .standard, self.dryRun)
     let (removed, removal) = try await self.target.withStore(self.options) { store in
       if dryRun { return try await store.prune(retention, dryRun: true) }
@@ -47,19 +45,17 @@ package struct BackupPrune: AsyncParsableCommand {
 }
 
 /// `btrpc backup remove`
-package struct BackupRemove: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupRemove: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "remove", abstract: "Remove backups by name, and the data that only they use.")
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
 
   @Argument(help: "Their names, as 'btrpc backup list' shows them.")
   var ids: [String]
 
-  package init() {}
-
-  package func run() async throws {
+  func run() async throws {
     let ids = self.ids
     let removal = try await self.target.withStore(self.options) { store in
       try await store.withLock {

@@ -2,13 +2,13 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc backup schedule`
-package struct BackupSchedule: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct BackupSchedule: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "schedule",
     abstract: "Set where backups are kept, how often they are made and how long they are kept; or list the schedules.",
     discussion: """
@@ -28,7 +28,7 @@ package struct BackupSchedule: AsyncParsableCommand {
         btrpc backup schedule /mnt/disk/backups --remove
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: ArgumentHelp(
@@ -59,14 +59,12 @@ package struct BackupSchedule: AsyncParsableCommand {
   @Flag(name: .customLong("remove"), help: "Make no more backups there. Existing backups stay.")
   var removesSchedule = false
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.target != nil || !self.removesSchedule else { throw ValidationError("Name the target.") }
     guard self.retention.retention?.isEmpty != true else { throw ValidationError("Keep at least one backup.") }
   }
 
-  package func run() async throws {
+  func run() async throws {
     let directory = self.options.profileDirectory
     guard let target else { return try self.list(try BackupPlans.read(directory)) }
     let text = target.text
@@ -174,8 +172,8 @@ package struct BackupSchedule: AsyncParsableCommand {
 }
 
 /// `btrpc backup run`: performs the scheduled tasks that are due.
-package struct ScheduledBackupRun: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ScheduledBackupRun: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "run",
     abstract: "Do the scheduled work that is due: backups, pruning, trials.",
     discussion: """
@@ -192,16 +190,14 @@ package struct ScheduledBackupRun: ClientCommand {
         btrpc backup run --metrics /var/lib/prometheus/node-exporter/backups.prom
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp("Write metrics of the backups to this file, whose name must end in .prom.", valueName: "file"),
     completion: .file())
   var metrics: String?
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let directory = self.options.profileDirectory
     var hasFailed = false
     for plan in try BackupPlans.read(directory) {

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc cluster`
-package struct ClusterCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "cluster", abstract: "Manage a cluster: the processes that store the same directory together.",
     subcommands: [
       ClusterStatusCommand.self,
@@ -18,13 +18,11 @@ package struct ClusterCommand: AsyncParsableCommand {
       ClusterBackup.self,
       ClusterVerifyBackup.self,
     ])
-
-  package init() {}
 }
 
 /// `btrpc cluster transfer`
-package struct ClusterTransfer: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterTransfer: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "transfer",
     abstract: "Transfer leadership to another process.",
     discussion: """
@@ -37,7 +35,7 @@ package struct ClusterTransfer: ClientCommand {
         btrpc cluster transfer --path /site-b
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
@@ -47,14 +45,12 @@ package struct ClusterTransfer: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var to: RemotePath?
 
-  package init() {}
-
   private struct Leader: Encodable {
     var leader: String
     var term: UInt64
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let answer: Blocktree_V1_TransferLeadershipResponse
     do {
       answer = try await self.scope.cluster(client).transferLeadership(to: self.to?.text)

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import FoundationEssentials
 
 /// `btrpc cluster backup`
-package struct ClusterBackup: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterBackup: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "backup",
     abstract: "Copy everything that a cluster stores to a file, while it keeps running.",
     discussion: """
@@ -24,7 +24,7 @@ package struct ClusterBackup: ClientCommand {
         btrpc cluster backup - | zstd > cluster.zst
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
@@ -34,9 +34,7 @@ package struct ClusterBackup: ClientCommand {
   @Argument(help: ArgumentHelp("The file to create; - is standard output.", valueName: "file"), completion: .file())
   var file: String
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard !(self.file == "-" && self.options.json) else {
       throw ValidationError("With --json, the backup cannot go to standard output.")
     }
@@ -51,7 +49,7 @@ package struct ClusterBackup: ClientCommand {
         + "cluster or a backup of it; keep all of them"
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let progress = Progress(self.file, total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let note = progress.makeFileCallback()
@@ -67,8 +65,8 @@ package struct ClusterBackup: ClientCommand {
 }
 
 /// `btrpc cluster verify-backup`
-package struct ClusterVerifyBackup: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterVerifyBackup: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "verify-backup",
     abstract: "Check a file that 'btrpc cluster backup' made. No process needs to run.",
     discussion: """
@@ -80,14 +78,12 @@ package struct ClusterVerifyBackup: AsyncParsableCommand {
         zstd -d < cluster.zst | btrpc cluster verify-backup -
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: ArgumentHelp("The file to check; - is standard input.", valueName: "file"), completion: .file())
   var file: String
 
-  package init() {}
-
-  package func run() async throws {
+  func run() async throws {
     try BackupReport(try await ClusterClient.verifyBackup(self.file)).print(asJSON: self.options.json)
   }
 }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc cluster raise-format`
-package struct ClusterRaiseFormat: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterRaiseFormat: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "raise-format",
     abstract: "Let a cluster store data in formats that earlier releases cannot read.",
     discussion: """
@@ -25,15 +25,13 @@ package struct ClusterRaiseFormat: ClientCommand {
         btrpc cluster raise-format --level 2 --path /site-b
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
   @Option(
     help: ArgumentHelp("The new level (default: the highest one that the leader supports).", valueName: "number"))
   var level: UInt32?
-
-  package init() {}
 
   private struct Raised: Encodable {
     var formatLevel: UInt32
@@ -43,11 +41,11 @@ package struct ClusterRaiseFormat: ClientCommand {
 
   private static let confirmationTimeout = Duration.seconds(10)
 
-  package func validate() throws {
+  func validate() throws {
     guard self.level != 0 else { throw ValidationError("The lowest level is 1.") }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var cluster = try await self.scope.cluster(client)
     let level: UInt32
     do {
@@ -71,7 +69,7 @@ package struct ClusterRaiseFormat: ClientCommand {
   /// Asks the members until all have applied a level. The leader's answer only says that a majority has stored it.
   ///
   /// - Returns: the members that have not confirmed the level in time; nil if no process answered.
-  package static func waitForMembers(
+  static func waitForMembers(
     toApply level: UInt32, within timeout: Duration, _ overview: () async throws -> ClusterOverview
   ) async throws -> [String]? {
     // Every store has the first level, and earlier releases report none.
@@ -92,7 +90,7 @@ package struct ClusterRaiseFormat: ClientCommand {
   }
 
   /// An error that says what to do after a refusal.
-  package static func explained(_ error: BlocktreeError) -> any Error {
+  static func explained(_ error: BlocktreeError) -> any Error {
     guard error.reason == .formatLevelRefused else { return error }
     let named = error.metadata["processes"]?.replacing(",", with: ", ")
     let processes = named ?? "some processes"

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc cluster recover`
-package struct ClusterRecover: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterRecover: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "recover",
     abstract: "Let one process continue its cluster alone, after most processes were lost for good.",
     discussion: """
@@ -28,15 +28,13 @@ package struct ClusterRecover: ClientCommand {
         btrpc --address 10.0.0.3:7001 cluster recover --root-key /media/safe/root-key.pem
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
   var rootKey: String?
 
   @Flag(help: "Recover despite the objections that are shown. Changes that only other processes have are lost.")
   var acceptLoss = false
-
-  package init() {}
 
   private struct Survey: Encodable {
     var survivor: String
@@ -52,7 +50,7 @@ package struct ClusterRecover: ClientCommand {
     var lastLogIndex: UInt64
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let survey = try await client.cluster.recoverySurvey()
     let table = RecoveryTable(survey)
     guard let rootKey else {
@@ -100,23 +98,23 @@ package struct ClusterRecover: ClientCommand {
 }
 
 /// The data for choosing the process with which to recover a cluster.
-package struct RecoveryTable {
-  package struct Row: Encodable {
-    package var process: String
-    package var vote: Bool
+struct RecoveryTable {
+  struct Row: Encodable {
+    var process: String
+    var vote: Bool
     // The process reports these values itself. They are nil if it does not answer.
-    package var incarnation: UInt64?
-    package var lastLogTerm: UInt64?
-    package var lastLogIndex: UInt64?
+    var incarnation: UInt64?
+    var lastLogTerm: UInt64?
+    var lastLogIndex: UInt64?
     /// Why the process does not answer, or how its store has failed; nil if neither is the case.
-    package var problem: String?
+    var problem: String?
   }
 
-  package let rows: [Row]
-  package let objections: [String]
+  let rows: [Row]
+  let objections: [String]
   private let survey: RecoverySurvey
 
-  package init(_ survey: RecoverySurvey) {
+  init(_ survey: RecoverySurvey) {
     self.survey = survey
     self.rows = survey.members.map { member in
       var row = Row(process: member.member.process, vote: member.member.vote != .learner)
@@ -153,7 +151,7 @@ package struct RecoveryTable {
   }
 
   /// The table as text.
-  package var lines: [String] {
+  var lines: [String] {
     let header = ["Process", "Incarnation", "Log ends in term", "and at"]
     var lines = Format.table([header] + self.rows.map(Self.cells), right: [1, 2, 3])
     lines.append("")

@@ -2,13 +2,13 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc cluster scrub`
-package struct ClusterScrub: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterScrub: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "scrub",
     abstract: "Verify the data of each process of a cluster now, and repair damage.",
     discussion: """
@@ -25,7 +25,7 @@ package struct ClusterScrub: ClientCommand {
         btrpc cluster scrub --rate 100 --address 192.0.2.7:7777
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
@@ -48,9 +48,7 @@ package struct ClusterScrub: ClientCommand {
   /// while it gets a new store.
   private static let silenceTimeout = Duration.seconds(300)
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let cluster = try await self.scope.cluster(client)
     let members = try await self.membersToScrub(cluster)
     var results = await withTaskGroup(of: (Int, ScrubResult).self) { tasks in
@@ -119,25 +117,19 @@ package struct ClusterScrub: ClientCommand {
 }
 
 /// The result of the verification at one process.
-package struct ScrubResult: Encodable, Sendable {
-  package var process: String
-  package var pass: UInt64?
+struct ScrubResult: Encodable, Sendable {
+  var process: String
+  var pass: UInt64?
   /// Nil until the pass is done.
-  package var isDone: Bool?
-  package var verifiedBytes: UInt64?
-  package var found: UInt64?
-  package var healed: UInt64?
+  var isDone: Bool?
+  var verifiedBytes: UInt64?
+  var found: UInt64?
+  var healed: UInt64?
   /// Whether the process has replaced its store.
-  package var hasNewStore: Bool?
-  package var damages: [String]?
-  package var omittedDamages: UInt64?
-  package var problem: String?
-
-  package init(process: String, pass: UInt64? = nil, problem: String? = nil) {
-    self.process = process
-    self.pass = pass
-    self.problem = problem
-  }
+  var hasNewStore: Bool?
+  var damages: [String]?
+  var omittedDamages: UInt64?
+  var problem: String?
 
   mutating func update(_ status: Blocktree_V1_ClusterServiceGetStatusResponse, is member: Blocktree_V1_ClusterMember) {
     let last = status.scrub.last
@@ -151,11 +143,11 @@ package struct ScrubResult: Encodable, Sendable {
     self.omittedDamages = status.scrub.omittedDamages == 0 ? nil : status.scrub.omittedDamages
   }
 
-  package var hasProblem: Bool {
+  var hasProblem: Bool {
     self.problem != nil || !(self.damages ?? []).isEmpty || (self.omittedDamages ?? 0) > 0
   }
 
-  package var lines: [String] {
+  var lines: [String] {
     if let problem { return [Terminal.escaped("\(self.process): \(problem)")] }
     guard self.isDone == true else {
       return [Terminal.escaped("\(self.process): verifying, pass \(self.pass ?? 0)")]

@@ -2,13 +2,13 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc cluster status`
-package struct ClusterStatusCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterStatusCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show the state of a cluster and of each of its processes.",
     discussion: """
@@ -22,13 +22,11 @@ package struct ClusterStatusCommand: ClientCommand {
         btrpc --json cluster status | jq -r '.members[] | select(.lag > 1000).process'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let report = ClusterReport(try await self.scope.cluster(client).overview())
     if self.options.json { return try JSONOutput.print(report) }
     for line in report.lines { try CommandOutput.printLine(line) }
@@ -36,8 +34,8 @@ package struct ClusterStatusCommand: ClientCommand {
 }
 
 /// The output of `btrpc cluster status`.
-package struct ClusterReport: Encodable {
-  package struct Member: Encodable {
+struct ClusterReport: Encodable {
+  struct Member: Encodable {
     var id: String
     var process: String
     var addresses: [String]
@@ -76,8 +74,8 @@ package struct ClusterReport: Encodable {
   }
 
   /// The verification of a process's stored data.
-  package struct Scrub: Encodable {
-    package struct Pass: Encodable {
+  struct Scrub: Encodable {
+    struct Pass: Encodable {
       var number: UInt64
       /// The start time, in the format of RFC 3339.
       var start: String
@@ -136,7 +134,7 @@ package struct ClusterReport: Encodable {
   var supportedFormatLevel: UInt32?
   var members: [Member]
 
-  package init(_ overview: ClusterOverview) {
+  init(_ overview: ClusterOverview) {
     let view = overview.view
     self.generation = view.generation
     self.incarnation = max(view.incarnation, 1)
@@ -171,7 +169,7 @@ package struct ClusterReport: Encodable {
   }
 
   /// The report as text.
-  package var lines: [String] {
+  var lines: [String] {
     var rows = [
       ["generation:", "\(self.generation), \(self.incarnationText)term \(self.term)"],
       ["leader:", self.leaderText],

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Administration
+internal import Administration
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 
 /// `btrpc doctor`
-package struct DoctorCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct DoctorCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "doctor",
     abstract: "Find problems of the domain, most urgent first, with the command that fixes each one.",
     discussion: """
@@ -23,16 +23,14 @@ package struct DoctorCommand: AsyncParsableCommand {
         btrpc --json doctor | jq -r '.findings[] | select(.severity == "critical").problem'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: "Also check the processes at and below this directory, not only those in the profile (default: /).",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func run() async throws {
+  func run() async throws {
     let profile: Profile
     do {
       profile = try self.options.loadProfile()
@@ -63,7 +61,7 @@ package struct DoctorCommand: AsyncParsableCommand {
 }
 
 /// The output of `btrpc --json doctor`.
-package struct DoctorReport: Encodable {
+struct DoctorReport: Encodable {
   /// Nil if the profile cannot be used.
   var domain: String?
   var isWell: Bool
@@ -76,7 +74,7 @@ package struct DoctorReport: Encodable {
   /// Sentences that say which parts were not examined.
   var omissions: [String]
 
-  package init(_ diagnosis: Diagnosis, domain: String?, omissions: [String]) {
+  init(_ diagnosis: Diagnosis, domain: String?, omissions: [String]) {
     self.domain = domain
     self.isWell = diagnosis.isWell
     self.processCount = diagnosis.answeringProcessCount

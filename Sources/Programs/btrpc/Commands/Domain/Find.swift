@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc find`
-package struct FindProcessesCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct FindProcessesCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "find", abstract: "Find the processes that host a service, by path.",
     subcommands: [FindProcessesInDirectory.self, FindNearestProcesses.self])
-
-  package init() {}
 }
 
 /// The options of `btrpc find contained` and `btrpc find nearest`.
-package struct FindProcessesOptions: ParsableArguments {
+struct FindProcessesOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp("The path of a file or directory.", valueName: "path"), completion: RemotePath.completion,
     transform: RemotePath.parse)
@@ -27,8 +25,6 @@ package struct FindProcessesOptions: ParsableArguments {
 
   @Flag(help: "Print each process that was asked, and its answer, on standard error.")
   var explain = false
-
-  package init() {}
 
   func run(_ kind: FindKind, _ client: Client, json: Bool) async throws {
     let result = try await withErrorPath(self.scope.text) {
@@ -56,8 +52,8 @@ package struct FindProcessesOptions: ParsableArguments {
 }
 
 /// `btrpc find contained`: finds all processes directly in a directory.
-package struct FindProcessesInDirectory: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct FindProcessesInDirectory: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "contained",
     abstract: "Find all processes directly in a directory.",
     discussion: """
@@ -67,20 +63,18 @@ package struct FindProcessesInDirectory: ClientCommand {
         btrpc find contained --scope /site-b --service sector
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var find: FindProcessesOptions
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await self.find.run(.contained, client, json: self.options.json)
   }
 }
 
 /// `btrpc find nearest`: finds the processes in the nearest directory that has any, at or above a path.
-package struct FindNearestProcesses: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct FindNearestProcesses: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "nearest",
     abstract: "Find the processes in the nearest directory that has any, at or above a path.",
     discussion: """
@@ -91,19 +85,17 @@ package struct FindNearestProcesses: ClientCommand {
         btrpc find nearest --scope /site-b --service filesystem --anonymous --explain
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var find: FindProcessesOptions
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await self.find.run(.nearest, client, json: self.options.json)
   }
 }
 
 /// The result of a query, as printed.
-package struct FindReport: Encodable {
+struct FindReport: Encodable {
   struct Process: Encodable {
     var path: String
     var services: [String]
@@ -116,7 +108,7 @@ package struct FindReport: Encodable {
     }
   }
 
-  package struct Step: Encodable {
+  struct Step: Encodable {
     var directory: String
     /// The process that answered.
     var process: String?
@@ -163,7 +155,7 @@ package struct FindReport: Encodable {
   /// Only with `--explain`.
   var steps: [Step]?
 
-  package init(_ result: FindResult, explains: Bool) {
+  init(_ result: FindResult, explains: Bool) {
     self.directory = result.found.directory
     self.processes = result.found.processes.map(Process.init)
     self.lifetimeMilliseconds = result.found.lifetime.milliseconds
@@ -172,7 +164,7 @@ package struct FindReport: Encodable {
   }
 
   /// The steps as text.
-  package static func lines(_ steps: [FindStep]) -> [String] {
+  static func lines(_ steps: [FindStep]) -> [String] {
     steps.map { step in
       let who = step.process ?? "the processes of \(step.directory)"
       let text =
@@ -195,8 +187,8 @@ package struct FindReport: Encodable {
 }
 
 /// `btrpc routes`: lists the routes that a process has cached.
-package struct RoutesCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct RoutesCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "routes",
     abstract: "List which processes serve which directory, as cached by a process.",
     discussion: """
@@ -207,14 +199,12 @@ package struct RoutesCommand: ClientCommand {
         btrpc --address 10.0.0.3:7001 --json routes | jq -r '.routes[].scope'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: "List at most this many, up to 1000.")
   var count = 1000
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard (1...1000).contains(self.count) else { throw ValidationError("The count must be 1 to 1000.") }
   }
 
@@ -230,7 +220,7 @@ package struct RoutesCommand: ClientCommand {
     var routes: [Route]
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let (routes, total) = try await client.knownRoutes(self.count)
     if self.options.json {
       return try JSONOutput.print(

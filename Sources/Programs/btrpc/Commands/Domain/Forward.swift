@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 private import Glibc
 internal import Signals
 private import Synchronization
 
 /// `btrpc forward`
-package struct ForwardCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ForwardCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "forward",
     abstract: "Open a port on this machine that leads to a process, for any gRPC client.",
     discussion: """
@@ -29,7 +29,7 @@ package struct ForwardCommand: ClientCommand {
         btrpc forward /site-b/nas1 -- python3 client.py
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: ArgumentHelp("Listen on this port (default: any free port).", valueName: "number"))
   var port: UInt16 = 0
@@ -47,8 +47,6 @@ package struct ForwardCommand: ClientCommand {
   @Argument(parsing: .postTerminator, help: "A command to run while the port is open, and its arguments.")
   var command: [String] = []
 
-  package init() {}
-
   private struct Report: Encodable {
     var process: String
     var address: String
@@ -57,7 +55,7 @@ package struct ForwardCommand: ClientCommand {
     var tlsName: String
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let lastComplaint = Mutex("")
     do {
       try await PortForwarder(client, to: self.process.text).withPort(at: self.bind, Int(self.port)) { error in

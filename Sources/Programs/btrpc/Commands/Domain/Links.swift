@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc links`: lists the open connections of a process.
-package struct ConnectionsCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ConnectionsCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "links",
     abstract: "List the open connections of a process, with their kind, age, traffic and round trip.",
     discussion: """
@@ -18,14 +18,12 @@ package struct ConnectionsCommand: ClientCommand {
         btrpc --json links /site-b/nas1 | jq -r '.connections[] | select(.kind == "relayed").peer'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: ArgumentHelp("The process.", valueName: "path"), completion: RemotePath.completion,
     transform: RemotePath.parse)
   var process: RemotePath?
-
-  package init() {}
 
   private struct Report: Encodable {
     struct Connection: Encodable {
@@ -53,7 +51,7 @@ package struct ConnectionsCommand: ClientCommand {
     var relayedBytes: UInt64
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var list = try await client.connections(of: self.process?.text)
     list.connections.sort {
       ($0.peer ?? "", $0.kind.rawValue, $0.address) < ($1.peer ?? "", $1.kind.rawValue, $1.address)

@@ -2,24 +2,22 @@
 
 internal import Support
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Foundation
 private import Glibc
 internal import Signals
 private import Synchronization
 
 /// `btrpc message`
-package struct MessageCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct MessageCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "message", abstract: "Send messages to services that programs host, or host a service.",
     subcommands: [MessageCall.self, MessageSend.self, MessageServe.self, ActorEndWatch.self])
-
-  package init() {}
 }
 
 /// The receiver and the content of a message.
-package struct MessageOptions: ParsableArguments {
+struct MessageOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp("The directory whose processes host the service.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
@@ -42,8 +40,6 @@ package struct MessageOptions: ParsableArguments {
   @Argument(help: "The message; \"-\" (the default) reads it from standard input.")
   var text = "-"
 
-  package init() {}
-
   /// The receiver of a message.
   enum Receiver {
     case service(String, FindKind, scope: String)
@@ -58,7 +54,7 @@ package struct MessageOptions: ParsableArguments {
     }
   }
 
-  package func validate() throws { _ = try self.receiver }
+  func validate() throws { _ = try self.receiver }
 
   var receiver: Receiver {
     get throws {
@@ -98,8 +94,8 @@ package struct MessageOptions: ParsableArguments {
 }
 
 /// `btrpc message call`
-package struct MessageCall: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct MessageCall: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "call",
     abstract: "Call a service, and print its answer.",
     discussion: """
@@ -108,7 +104,7 @@ package struct MessageCall: ClientCommand {
         btrpc message call --scope /site-b/pictures --nearest --service echo hello
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var message: MessageOptions
 
   @Option(
@@ -116,15 +112,13 @@ package struct MessageCall: ClientCommand {
     help: ArgumentHelp("How long to wait for the answer, up to 600.", valueName: "seconds"))
   var answerTimeoutSeconds = 10.0
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.answerTimeoutSeconds > 0, self.answerTimeoutSeconds <= 600 else {
       throw ValidationError("Wait for up to 600 seconds.")
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let patience = Duration.seconds(self.answerTimeoutSeconds)
     let answer = try await self.message.withMessage { payload, receiver in
       switch receiver {
@@ -150,8 +144,8 @@ package struct MessageCall: ClientCommand {
 }
 
 /// `btrpc message send`
-package struct MessageSend: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct MessageSend: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "send",
     abstract: "Send a message to a service, without waiting for an answer.",
     discussion: """
@@ -159,12 +153,10 @@ package struct MessageSend: ClientCommand {
         btrpc message send --scope /site-b --service log "the door was opened"
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
   @OptionGroup var message: MessageOptions
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await self.message.withMessage { payload, receiver in
       switch receiver {
       case .service(let service, let kind, let scope): try await client.send(service, kind, scope: scope, payload)
@@ -175,8 +167,8 @@ package struct MessageSend: ClientCommand {
 }
 
 /// `btrpc message serve`
-package struct MessageServe: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct MessageServe: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "serve",
     abstract: "Host a service: run a command for each message.",
     discussion: """
@@ -189,7 +181,7 @@ package struct MessageServe: ClientCommand {
         btrpc message serve --scope /site-b --service shout -- tr a-z A-Z
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp("The directory whose processes offer the service.", valueName: "path"),
@@ -205,14 +197,12 @@ package struct MessageServe: ClientCommand {
   @Argument(parsing: .postTerminator, help: "The command and its arguments.")
   var command: [String] = []
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard !self.command.isEmpty else { throw ValidationError("Name a command, after \"--\".") }
     guard (1...256).contains(self.concurrency) else { throw ValidationError("Run 1 to 256 commands at a time.") }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let command = self.command
     let signals = Signals.received([SIGINT, SIGTERM, SIGHUP])
     try await race {
@@ -231,8 +221,8 @@ package struct MessageServe: ClientCommand {
 }
 
 /// `btrpc message watch`: waits until an actor has ended.
-package struct ActorEndWatch: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ActorEndWatch: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "watch",
     abstract: "Wait until an actor has ended: a program that hosts a service, or an open file.",
     discussion: """
@@ -240,14 +230,12 @@ package struct ActorEndWatch: ClientCommand {
         btrpc message watch /site-b/nas1@5f1c0e9b22d1a7c4.42 && echo "it is gone"
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: ArgumentHelp("Its address, as \"message serve\" prints it.", valueName: "address"))
   var actor: String
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await withErrorPath(self.actor) { try await client.waitForEnd(ofActor: self.actor) }
   }
 }

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc rpc`
-package struct Rpc: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Rpc: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "rpc",
     abstract: "Make any call of the schema, with requests and answers in JSON.",
     discussion: """
@@ -20,7 +20,7 @@ package struct Rpc: ClientCommand {
         btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "List all calls.")
   var list = false
@@ -33,9 +33,7 @@ package struct Rpc: ClientCommand {
   @Argument(help: ArgumentHelp("The request, or - for standard input.", valueName: "json"))
   var request: String = "{}"
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.list { return }
     guard let method else { throw ValidationError("Name a call, or use --list.") }
     guard RPCTable.method(method) != nil else {
@@ -51,7 +49,7 @@ package struct Rpc: ClientCommand {
     var answersStream: Bool
   }
 
-  package func run() async throws {
+  func run() async throws {
     guard self.list else { return try await self.connectAndRun() }
     if self.options.json {
       return try JSONOutput.print(
@@ -64,7 +62,7 @@ package struct Rpc: ClientCommand {
     for method in RPCTable.methods { try CommandOutput.printLine(method.signature) }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let name = self.method, let method = RPCTable.method(name) else { return }
     let requests = JSONRequestReader(LocalNameEncoding.decodeArgument(self.request), isStream: method.takesStream)
     try await withErrorPath(name) {

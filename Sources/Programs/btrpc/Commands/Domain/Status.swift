@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 
 /// `btrpc status`: shows the state of the process that answers.
-package struct ProcessStatusCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessStatusCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show the state of the process that answers.",
     discussion: """
@@ -16,9 +16,7 @@ package struct ProcessStatusCommand: ClientCommand {
         btrpc --json status | jq .diskBytesFree
       """)
 
-  @OptionGroup package var options: GlobalOptions
-
-  package init() {}
+  @OptionGroup var options: GlobalOptions
 
   private struct Status: Encodable {
     var domain: String
@@ -38,7 +36,7 @@ package struct ProcessStatusCommand: ClientCommand {
     var roundTripMicroseconds: Int64
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let answer = try await client.sectors.status()
     // The first call has established the connection, so the second one measures only the round trip.
     let start = ContinuousClock.now

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc tasks`
-package struct TasksCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct TasksCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "tasks",
     abstract: "List background tasks for files and directories.",
     discussion: """
@@ -22,7 +22,7 @@ package struct TasksCommand: ClientCommand {
         btrpc --json tasks | jq '.[] | select(.state == "waiting") | .problem'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var taskWaitFlags: TaskWaitFlags
 
@@ -30,9 +30,7 @@ package struct TasksCommand: ClientCommand {
     help: "A file or directory (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path?.text ?? "/"
     var tasks = try await withErrorPath(path) { try await client.tasks(at: path) }
     var ended: [BackgroundTask] = []
@@ -57,8 +55,8 @@ package struct TasksCommand: ClientCommand {
 }
 
 /// `btrpc process drain`: takes a directory back from its cluster.
-package struct ClusterDrain: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ClusterDrain: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "drain",
     abstract: "Take a directory back from its cluster, so that its processes can be removed.",
     discussion: """
@@ -78,7 +76,7 @@ package struct ClusterDrain: ClientCommand {
         btrpc process drain /site-b --cancel
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var taskWaitFlags: TaskWaitFlags
 
@@ -90,9 +88,7 @@ package struct ClusterDrain: ClientCommand {
     transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path.text
     let task: BackgroundTask
     do { task = try await client.drain(path, cancelling: self.cancel) } catch let error as BlocktreeError {
@@ -113,7 +109,7 @@ package struct ClusterDrain: ClientCommand {
 }
 
 /// The flags `--wait` and `--quiet`, for commands that start a background task.
-package struct TaskWaitFlags: ParsableArguments {
+struct TaskWaitFlags: ParsableArguments {
   @Flag(help: "Wait until the background task is done, too.")
   var wait = false
 
@@ -127,8 +123,6 @@ package struct TaskWaitFlags: ParsableArguments {
   /// After this many answers in a row that the task is unknown, it counts as ended. A new leader does not know a task
   /// before it has read it.
   private static let unknownAnswerCountMax = 10
-
-  package init() {}
 
   /// Finishes a command that has started a background task: waits for the task, or prints a note about it.
   ///
@@ -205,7 +199,7 @@ extension BackgroundTask {
 }
 
 /// A task as printed by the commands.
-package struct TaskJSON: Encodable {
+struct TaskJSON: Encodable {
   var id: String
   var kind: String
   var path: String
@@ -221,7 +215,7 @@ package struct TaskJSON: Encodable {
   var problem: String?
   var notes: [String]?
 
-  package init(_ task: BackgroundTask) {
+  init(_ task: BackgroundTask) {
     self.id = task.id
     self.kind = task.kind.description
     self.path = task.path
@@ -239,8 +233,8 @@ package struct TaskJSON: Encodable {
 }
 
 /// Descriptions of tasks.
-package enum TaskText {
-  package static func table(_ tasks: [BackgroundTask]) -> [String] {
+enum TaskText {
+  static func table(_ tasks: [BackgroundTask]) -> [String] {
     let header = ["Task", "Path", "State", "Files", "Bytes", "Started", "Now"]
     let rows = tasks.map { task in
       [
@@ -254,7 +248,7 @@ package enum TaskText {
   }
 
   /// Describes how a task has ended.
-  package static func line(_ task: BackgroundTask) -> String {
+  static func line(_ task: BackgroundTask) -> String {
     let amount = "\(task.inodesDone) \(task.inodesDone == 1 ? "file" : "files"), \(Format.size(task.bytesDone))B"
     return Terminal.escaped(
       "\(task.path): \(task.kind) \(task.state.rawValue), \(amount)" + (task.problem.map { ": \($0)" } ?? ""))

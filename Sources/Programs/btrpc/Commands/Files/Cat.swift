@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc cat`
-package struct Cat: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Cat: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "cat",
     abstract: "Print files to standard output.",
     discussion: """
@@ -19,7 +19,7 @@ package struct Cat: ClientCommand {
         btrpc cat --sealed /projects/x/notes.txt
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: "Begin at this byte, such as 4096 or 1M.", transform: { try SizeArgument.parse($0) })
   var offset: UInt64 = 0
@@ -33,18 +33,14 @@ package struct Cat: ClientCommand {
   @Argument(help: "Files, one after the other.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     if self.count == 0 { return }
     try await self.forEach(self.paths) { path in
-      try await withErrorPath(path.text) {
-        try await StandardOutputErrors.translateBrokenPipe {
-          if self.decryptsLocally {
-            _ = try await client.downloadSealed(path.text, from: self.offset, count: self.count, toDescriptor: 1)
-          } else {
-            _ = try await client.download(path.text, from: self.offset, count: self.count, toDescriptor: 1)
-          }
+      try await StandardOutputErrors.translate(for: path.text) {
+        if self.decryptsLocally {
+          _ = try await client.downloadSealed(path.text, from: self.offset, count: self.count, toDescriptor: 1)
+        } else {
+          _ = try await client.download(path.text, from: self.offset, count: self.count, toDescriptor: 1)
         }
       }
     }
@@ -59,6 +55,11 @@ enum StandardOutputErrors {
     } catch let error as BlocktreeError where error.reason == .localFile && error.metadata["errno"] == "\(brokenPipe)" {
       throw PipeClosed()
     }
+  }
+
+  /// Also adds the path to other errors.
+  static func translate(for path: String, _ body: () async throws -> Void) async throws {
+    try await withErrorPath(path) { try await self.translateBrokenPipe(body) }
   }
 
   private static let brokenPipe = 32

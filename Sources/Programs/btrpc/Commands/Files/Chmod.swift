@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 private import Synchronization
 
 /// `btrpc chmod`
-package struct Chmod: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Chmod: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "chmod",
     abstract: "Change the modes of files.",
     discussion: """
@@ -19,7 +19,7 @@ package struct Chmod: ClientCommand {
         btrpc chmod -R go-rwx /home/ann/private
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .customShort("R"), help: "Change directories and all that is in them.")
   var recursive = false
@@ -30,9 +30,7 @@ package struct Chmod: ClientCommand {
   @Argument(help: "Files and directories.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let mode = self.mode
     try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
       AttributeChanges(mode: mode.applied(to: $0.mode, isDirectory: $0.type == .directory))
@@ -41,8 +39,8 @@ package struct Chmod: ClientCommand {
 }
 
 /// `btrpc chown`
-package struct Chown: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Chown: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "chown",
     abstract: "Change the owners and groups of files.",
     discussion: """
@@ -55,7 +53,7 @@ package struct Chown: ClientCommand {
         btrpc chown :/teams/x /projects/x
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .customShort("R"), help: "Change directories and all that is in them.")
   var recursive = false
@@ -66,9 +64,7 @@ package struct Chown: ClientCommand {
   @Argument(help: "Files and directories.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let changes = AttributeChanges(owner: self.ownership.owner, group: self.ownership.group)
     try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
       _ in changes
@@ -78,11 +74,11 @@ package struct Chown: ClientCommand {
 
 /// Parses `/owner`, `/owner:/group` or `:/group`. A colon separates the two only if a
 /// slash follows, so paths may contain colons.
-package struct Ownership: ExpressibleByArgument, Hashable, Sendable {
-  package var owner: String?
-  package var group: String?
+struct Ownership: ExpressibleByArgument, Hashable, Sendable {
+  var owner: String?
+  var group: String?
 
-  package init?(argument: String) {
+  init?(argument: String) {
     if argument.hasPrefix(":/") {
       self.group = String(argument.dropFirst())
     } else if argument.hasPrefix("/"), let separator = argument.firstRange(of: ":/") {

@@ -2,12 +2,12 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc df`
-package struct Df: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Df: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "df",
     abstract: "Show used and free space.",
     discussion: """
@@ -21,13 +21,11 @@ package struct Df: ClientCommand {
         btrpc --json df / | jq '.[0].freeBytes'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: "Paths whose clusters to show.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath] = []
-
-  package init() {}
 
   private struct DiskUsage: Encodable {
     var path: String
@@ -45,7 +43,7 @@ package struct Df: ClientCommand {
     var limits: [SpaceLimitJSON]?
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
     var rooms: [DiskUsage] = []
     var limits: [SpaceLimit] = []

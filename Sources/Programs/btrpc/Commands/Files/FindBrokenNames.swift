@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 private import Synchronization
 
 /// `btrpc check`
-package struct FindBrokenNames: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct FindBrokenNames: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "check",
     abstract: "Find names whose files are missing or damaged.",
     discussion: """
@@ -22,7 +22,7 @@ package struct FindBrokenNames: ClientCommand {
         btrpc --json check / | jq -r '.[] | select(.problem == "missing") | .path'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .customLong("remove"), help: "Remove names whose files are missing. Damaged files stay.")
   var removesDanglingNames = false
@@ -30,9 +30,7 @@ package struct FindBrokenNames: ClientCommand {
   @Argument(help: "Where to begin (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
     let report = BrokenNamesReport(json: self.options.json)
     try await TreeCheck(client: client, isRemoving: self.removesDanglingNames, report: report).run(path)

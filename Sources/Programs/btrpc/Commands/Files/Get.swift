@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc get`
-package struct Get: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Get: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Copy files from the domain to this machine.",
     usage: "btrpc get [-r] [-p] [-q] [--sealed] <path> ... [<local>]",
@@ -29,7 +29,7 @@ package struct Get: ClientCommand {
         btrpc get --sealed /projects/x/plan.pdf
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: [.short, .customShort("R"), .long], help: "Copy directories and everything in them.")
   var recursive = false
@@ -50,13 +50,11 @@ package struct Get: ClientCommand {
       valueName: "paths"), completion: RemotePath.completionWithLocalPaths)
   var paths: [String]
 
-  package init() {}
-
   private var sources: [RemotePath] {
     (self.paths.count == 1 ? self.paths : self.paths.dropLast()).compactMap { RemotePath(argument: $0) }
   }
 
-  package func validate() throws {
+  func validate() throws {
     guard !(self.decryptsLocally && self.recursive) else {
       throw ValidationError("--sealed takes files, not directories.")
     }
@@ -66,18 +64,16 @@ package struct Get: ClientCommand {
     throw ValidationError("\(wrong) is not a path of the domain, which must begin with /.")
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let sources = self.sources
     let destination = self.paths.count == 1 ? "." : self.paths.last ?? "."
     if destination == "-" {
       return try await self.forEach(sources) { path in
-        try await withErrorPath(path.text) {
-          try await StandardOutputErrors.translateBrokenPipe {
-            if self.decryptsLocally {
-              try await client.downloadSealed(path.text, toDescriptor: 1)
-            } else {
-              try await client.download(path.text, toDescriptor: 1)
-            }
+        try await StandardOutputErrors.translate(for: path.text) {
+          if self.decryptsLocally {
+            try await client.downloadSealed(path.text, toDescriptor: 1)
+          } else {
+            try await client.download(path.text, toDescriptor: 1)
           }
         }
       }

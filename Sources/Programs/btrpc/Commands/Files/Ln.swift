@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc ln`
-package struct Ln: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Ln: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "ln",
     abstract: "Give files other names, or make symbolic links.",
     discussion: """
@@ -15,7 +15,7 @@ package struct Ln: ClientCommand {
         btrpc ln -s ../data /home/ann/data
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Make a symbolic link, with the target exactly as given.")
   var symbolic = false
@@ -35,15 +35,13 @@ package struct Ln: ClientCommand {
     help: "The new name, or a directory for it.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if !self.symbolic, RemotePath(argument: self.target) == nil {
       throw ValidationError("The target of a hard link must begin with /. For a symbolic link, use -s.")
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var path = self.path
     if try await client.isDirectory(path, required: false) {
       // The target of a hard link may be a URI, with encoded names.

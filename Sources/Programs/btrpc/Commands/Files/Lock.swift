@@ -2,13 +2,13 @@
 
 internal import Support
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Signals
 
 /// `btrpc lock`
-package struct LockCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct LockCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "lock",
     abstract: "Lock a file while a command runs.",
     discussion: """
@@ -27,7 +27,7 @@ package struct LockCommand: ClientCommand {
         btrpc lock --wait 0 /jobs/nightly -- ./nightly.sh || echo "it runs elsewhere"
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "Share the lock with other clients that use --shared. The file must exist.")
   var shared = false
@@ -41,9 +41,7 @@ package struct LockCommand: ClientCommand {
   @Argument(parsing: .postTerminator, help: "The command and its arguments.")
   var command: [String] = []
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard !self.command.isEmpty else { throw ValidationError("Name a command, after \"--\".") }
     guard (0...86_400).contains(self.wait ?? 0) else { throw ValidationError("Wait for up to 86400 seconds.") }
   }
@@ -51,7 +49,7 @@ package struct LockCommand: ClientCommand {
   /// The command to run, in the keeper process.
   @TaskLocal private static var commandToRun: SupervisedCommand?
 
-  package func run() async throws {
+  func run() async throws {
     guard let keeper = LockKeeper() else { return try await LockKeeper.run() }
     let (command, signals) = (SupervisedCommand(in: keeper.commandGroup), keeper.signals())
     try await race {
@@ -61,7 +59,7 @@ package struct LockCommand: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let command = Self.commandToRun else { return }
     let (words, kind) = (self.command, self.shared ? FileLockKind.shared : .exclusive)
     let patience = self.wait.map { Duration.milliseconds(Int64($0 * 1_000)) }

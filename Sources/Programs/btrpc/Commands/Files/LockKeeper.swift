@@ -66,7 +66,12 @@ struct LockKeeper {
   static func run() async throws {
     let signals = Signals.received(self.forwardedSignals.filter { !Signals.isIgnored($0) })
     ChildProcessTree.adoptOrphans()
-    let (keeper, output) = try self.start()
+    let (keeper, output) = try SecondProcess.start(
+      joining: 0, failureText: "the process that keeps the lock cannot be started"
+    ) { actions, socket in
+      posix_spawn_file_actions_adddup2(&actions, socket, socket)
+      return [self.markerEnvironmentVariable: "\(socket) \(getpgrp())"]
+    }
     defer { close(output) }
     let relay = Task {
       for await signal in signals {
@@ -87,31 +92,5 @@ struct LockKeeper {
       throw CommandFailure("the process that kept the lock was killed, so the command was ended")
     }
     if status != 0 { throw ExitCode(status >> 8 & 0xff) }
-  }
-
-  private static func start() throws -> (keeper: pid_t, signalSocket: Int32) {
-    var ends: [Int32] = [-1, -1]
-    guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
-      throw CommandFailure("no socket: \(String(cString: strerror(errno)))")
-    }
-    defer { close(ends[1]) }
-    var actions = posix_spawn_file_actions_t()
-    posix_spawn_file_actions_init(&actions)
-    defer { posix_spawn_file_actions_destroy(&actions) }
-    posix_spawn_file_actions_adddup2(&actions, ends[1], ends[1])
-    let all = ProcessInfo.processInfo.environment.merging([self.markerEnvironmentVariable: "\(ends[1]) \(getpgrp())"]) {
-      _, new in new
-    }
-    var variables = all.map { strdup("\($0.key)=\($0.value)") } + [nil]
-    defer { for variable in variables { free(variable) } }
-    var keeper: pid_t = 0
-    let code = ChildSignalSettings.withSpawnAttributes(joining: 0) {
-      posix_spawn(&keeper, "/proc/self/exe", &actions, $0, CommandLine.unsafeArgv, &variables)
-    }
-    guard code == 0 else {
-      close(ends[0])
-      throw CommandFailure("the process that keeps the lock cannot be started: \(String(cString: strerror(code)))")
-    }
-    return (keeper, ends[0])
   }
 }

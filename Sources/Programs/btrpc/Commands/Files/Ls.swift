@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc ls`
-package struct Ls: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Ls: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "ls",
     abstract: "List directories.",
     discussion: """
@@ -16,7 +16,7 @@ package struct Ls: ClientCommand {
         btrpc --json ls -l / | jq -r '.[] | select(.size > 1000000) | .path'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .short, help: "Long: mode, links, owner, group, size, time and name.")
   var long = false
@@ -37,15 +37,13 @@ package struct Ls: ClientCommand {
   @Argument(help: "Directories and files.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath] = []
 
-  package init() {}
-
   struct Row {
     let path: String
     let entry: DirectoryEntry
     var target: String?
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
     var isFirst = true

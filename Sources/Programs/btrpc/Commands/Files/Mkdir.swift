@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc mkdir`
-package struct Mkdir: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Mkdir: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "mkdir",
     abstract: "Make directories.",
     discussion: """
@@ -15,7 +15,7 @@ package struct Mkdir: ClientCommand {
         btrpc mkdir -p -m 0700 /home/ann/private/keys
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Also make missing parent directories; accept existing directories.")
   var parents = false
@@ -26,9 +26,7 @@ package struct Mkdir: ClientCommand {
   @Argument(help: "The directories to make.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let mode = self.mode?.applied(to: 0o755, isDirectory: true) ?? 0o755
     var array = JSONArrayWriter()
     try await self.forEach(self.paths) { path in

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc mv`
-package struct Mv: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Mv: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "mv",
     abstract: "Move and rename files and directories.",
     discussion: """
@@ -26,7 +26,7 @@ package struct Mv: ClientCommand {
         btrpc mv /home/ann/photos /site-b/ann
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Fail if a file would be replaced.")
   var noClobber = false
@@ -47,13 +47,11 @@ package struct Mv: ClientCommand {
     transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.paths.count >= 2 else { throw ValidationError("Name what to move, and where.") }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let destination = self.paths.last else { return }
     let sources = self.paths.dropLast()
     let intoDirectory = try await client.isDirectory(destination, required: sources.count > 1)

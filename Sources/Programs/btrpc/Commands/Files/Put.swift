@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc put`
-package struct Put: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Put: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "put",
     abstract: "Copy files from this machine into the domain.",
     usage: "btrpc put [-r] [-p] [-q] <local> ... <path>",
@@ -27,7 +27,7 @@ package struct Put: ClientCommand {
         mysqldump shop | btrpc put - /backup/shop.sql
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: [.short, .customShort("R"), .long], help: "Copy directories and everything in them.")
   var recursive = false
@@ -50,9 +50,7 @@ package struct Put: ClientCommand {
       valueName: "paths"), completion: RemotePath.completionWithLocalPaths)
   var paths: [String]
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.paths.count >= 2 else { throw ValidationError("Name what to copy, and where.") }
     guard let last = self.paths.last, RemotePath(argument: last) != nil else {
       throw ValidationError("The last argument must be a path of the domain, which begins with /.")
@@ -62,7 +60,7 @@ package struct Put: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let destination = self.paths.last.flatMap({ RemotePath(argument: $0) }) else { return }
     let sources = Array(self.paths.dropLast())
     let results = CopyResults(note: CommandOutput.printNote)

@@ -2,25 +2,23 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc quota`
-package struct QuotaCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct QuotaCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "quota",
     abstract: "Limit the space that a directory or a user may take.",
     discussion: """
       A change that would exceed a limit is refused. 'btrpc df' shows the limits that apply to a path.
       """,
     subcommands: [QuotaSet.self, QuotaList.self])
-
-  package init() {}
 }
 
 /// `btrpc quota set`
-package struct QuotaSet: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct QuotaSet: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "set",
     abstract: "Limit what is stored below a directory, or what a user stores.",
     discussion: """
@@ -39,7 +37,7 @@ package struct QuotaSet: ClientCommand {
         btrpc quota set /home/ann off
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "Limit all files of the user or program at the path, instead of a directory.")
   var owner = false
@@ -54,9 +52,7 @@ package struct QuotaSet: ClientCommand {
   @Argument(help: "A size, such as 50G or 1.5TiB; or off.", transform: SpaceSize.parse)
   var size: SpaceSize
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.owner || self.scope.path == nil else {
       throw ValidationError("--path is only for --owner: a directory's limit belongs to the cluster that stores it.")
     }
@@ -76,7 +72,7 @@ package struct QuotaSet: ClientCommand {
     var limitBytes: UInt64?
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     // With a typing error, the real user would have no limit.
     if self.owner, self.size.byteCount != nil { try await self.requireCredential(client) }
     let path = self.target.text
@@ -139,7 +135,7 @@ package struct QuotaSet: ClientCommand {
   }
 
   /// An error that says what to do after a refusal.
-  package static func explained(_ error: BlocktreeError, _ path: String) -> any Error {
+  static func explained(_ error: BlocktreeError, _ path: String) -> any Error {
     if let level = error.metadata["format_level"] {
       return CommandFailure(
         "nothing was changed: limits need format level \(level) of the cluster; see 'btrpc help cluster raise-format'")
@@ -154,8 +150,8 @@ package struct QuotaSet: ClientCommand {
 }
 
 /// `btrpc quota list`
-package struct QuotaList: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct QuotaList: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List all limits of a cluster.",
     discussion: """
@@ -167,13 +163,11 @@ package struct QuotaList: ClientCommand {
         btrpc --json quota list --path /site-b | jq -r '.[] | select(.usedBytes > .limitBytes) | .path'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let limits = try await self.scope.cluster(client).spaceLimits()
     if self.options.json { return try JSONOutput.print(limits.map(SpaceLimitJSON.init)) }
     if limits.isEmpty { return try CommandOutput.printLine("there are no limits") }
@@ -182,11 +176,11 @@ package struct QuotaList: ClientCommand {
 }
 
 /// A number of bytes as an argument, or none.
-package struct SpaceSize: Hashable, Sendable {
+struct SpaceSize: Hashable, Sendable {
   /// Nil for `off`.
-  package let byteCount: UInt64?
+  let byteCount: UInt64?
 
-  package static func parse(_ text: String) throws -> SpaceSize {
+  static func parse(_ text: String) throws -> SpaceSize {
     SpaceSize(byteCount: text == "off" ? nil : try SizeArgument.parse(text, in: 1...UInt64(Int64.max)))
   }
 }

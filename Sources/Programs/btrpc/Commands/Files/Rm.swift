@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc rm`
-package struct Rm: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Rm: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "rm",
     abstract: "Remove files and directories.",
     discussion: """
@@ -25,7 +25,7 @@ package struct Rm: ClientCommand {
         btrpc rm --permanent /home/ann/large.iso
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: [.short, .customShort("R"), .long], help: "Remove directories and everything in them.")
   var recursive = false
@@ -47,9 +47,7 @@ package struct Rm: ClientCommand {
     help: "The files and directories to remove.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.paths.contains(where: { $0.name == nil }) { throw ValidationError("The root cannot be removed.") }
   }
 
@@ -60,7 +58,7 @@ package struct Rm: ClientCommand {
     var keptUntil: String?
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     var isAllRemoved = true
     var deleted: [RemotePath] = []

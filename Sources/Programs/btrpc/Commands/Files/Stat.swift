@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc stat`
-package struct Stat: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Stat: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "stat",
     abstract: "Describe files.",
     discussion: """
@@ -15,7 +15,7 @@ package struct Stat: ClientCommand {
         btrpc --json stat /home/ann/notes.txt | jq .version
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .customShort("L"), help: "Follow a symbolic link at the end.")
   var follow = false
@@ -23,9 +23,7 @@ package struct Stat: ClientCommand {
   @Argument(help: "Files and directories.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var results: [FileJSON] = []
     try await self.forEach(self.paths) { path in
       try await withErrorPath(path.text) {

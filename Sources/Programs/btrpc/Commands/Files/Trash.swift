@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc trash`
-package struct TrashCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct TrashCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "trash",
     abstract: "Restore removed files, and set how long they are kept.",
     discussion: """
@@ -15,13 +15,11 @@ package struct TrashCommand: AsyncParsableCommand {
       restore it or remove it for good. 'btrpc versions' lists the former versions of one file.
       """,
     subcommands: [SetTrashRetention.self, TrashList.self, TrashRestore.self, TrashEmpty.self])
-
-  package init() {}
 }
 
 /// `btrpc trash keep`: sets how long files are kept that are removed from a directory.
-package struct SetTrashRetention: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct SetTrashRetention: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "keep",
     abstract: "Set how long files are kept that are removed from a directory.",
     discussion: """
@@ -34,7 +32,7 @@ package struct SetTrashRetention: ClientCommand {
         btrpc trash keep /projects/build off
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "The directory.", completion: RemotePath.completion, transform: RemotePath.parse)
   var directory: RemotePath
@@ -44,9 +42,7 @@ package struct SetTrashRetention: ClientCommand {
     transform: TrashRetention.parse)
   var time: TrashRetention
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.directory.text
     let info = try await withErrorPath(path) {
       try await client.setAttributes(path, AttributeChanges(trash: self.time.rule))
@@ -59,12 +55,12 @@ package struct SetTrashRetention: ClientCommand {
 }
 
 /// The time for which removed files are kept, as an argument.
-package struct TrashRetention: Hashable, Sendable {
-  package let rule: TrashRule
+struct TrashRetention: Hashable, Sendable {
+  let rule: TrashRule
 
   private static let secondsMax: UInt32 = 3_650 * 86_400
 
-  package static func parse(_ text: String) throws -> TrashRetention {
+  static func parse(_ text: String) throws -> TrashRetention {
     switch text {
     case "off": return TrashRetention(rule: .kept(seconds: 0))
     case "above": return TrashRetention(rule: .asAbove)

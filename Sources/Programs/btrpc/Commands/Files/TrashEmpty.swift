@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc trash empty`
-package struct TrashEmpty: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct TrashEmpty: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "empty",
     abstract: "Delete removed files for good.",
     discussion: """
@@ -20,7 +20,7 @@ package struct TrashEmpty: ClientCommand {
         btrpc trash empty /projects/large.iso
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Print each deleted path.")
   var verbose = false
@@ -29,14 +29,12 @@ package struct TrashEmpty: ClientCommand {
     help: "Directories and removed files.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
-  package init() {}
-
   private struct Removed: Encodable {
     var path: String
     var id: String
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     var isAllRemoved = true
     let search = TrashSearch(client, caller: client.profile.path)

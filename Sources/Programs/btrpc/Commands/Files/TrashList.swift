@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc trash list`
-package struct TrashList: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct TrashList: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List removed files that can be restored.",
     discussion: """
@@ -19,13 +19,11 @@ package struct TrashList: ClientCommand {
         btrpc --json trash list / | jq -r '.[] | select(.owner == "/people/ann") | .path'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: "Directories and removed files (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath] = []
-
-  package init() {}
 
   private struct Item: Encodable {
     var path: String
@@ -59,7 +57,7 @@ package struct TrashList: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
     var found: [(file: TrashedFile, argument: RemotePath)] = []
     var hiddenDirectory: TreePath?

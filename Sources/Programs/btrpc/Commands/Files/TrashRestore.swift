@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc trash restore`
-package struct TrashRestore: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct TrashRestore: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "restore",
     abstract: "Restore removed files to their old path, or to another one.",
     discussion: """
@@ -24,7 +24,7 @@ package struct TrashRestore: ClientCommand {
         btrpc trash restore /projects/photos --since 2h
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp(
@@ -51,13 +51,11 @@ package struct TrashRestore: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var originalPaths: [RemotePath]
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.id != nil, self.originalPaths.count > 1 { throw ValidationError("With --id, name only one path.") }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     var (intoDirectory, isComplete) = (false, true)
     if let to { intoDirectory = try await client.isDirectory(to, required: self.originalPaths.count > 1) }

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// `btrpc tree`
-package struct TreeCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct TreeCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "tree",
     abstract: "Show directories and everything in them.",
     discussion: """
@@ -15,7 +15,7 @@ package struct TreeCommand: ClientCommand {
         btrpc tree -L 2 -s /
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(name: .customShort("L"), help: ArgumentHelp("Show this many levels.", valueName: "levels"))
   var depth: Int?
@@ -29,9 +29,7 @@ package struct TreeCommand: ClientCommand {
   @Argument(help: "Where to begin (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if let depth, depth < 1 { throw ValidationError("The depth is at least 1.") }
   }
 
@@ -48,7 +46,7 @@ package struct TreeCommand: ClientCommand {
     var files = 0
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
     let info = try await withErrorPath(path.text) { try await client.stat(path.text) }
     if self.options.json {

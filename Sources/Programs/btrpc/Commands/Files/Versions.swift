@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc versions`
-package struct Versions: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Versions: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "versions",
     abstract: "List former versions of a file, and restore one.",
     discussion: """
@@ -25,7 +25,7 @@ package struct Versions: ClientCommand {
         btrpc versions /home/ann/letter.txt --restore 4189072 --to /home/ann/former-letter.txt
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: ArgumentHelp("Restore the version with this id, or the last one with 'last'.", valueName: "id"))
   var restore: String?
@@ -48,9 +48,7 @@ package struct Versions: ClientCommand {
   @Argument(help: "The file.", completion: RemotePath.completion, transform: RemotePath.parse)
   var file: RemotePath
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.restore == nil || self.show == nil else { throw ValidationError("Use --restore or --show, not both.") }
     guard self.restore != nil || self.to == nil && !self.acceptsMoreReaders else {
       throw ValidationError("--to and --accept-readers need --restore.")
@@ -87,7 +85,7 @@ package struct Versions: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let found = try await withErrorPath(self.file.text) { try await TrashSearch(client).versions(of: self.file.text) }
     if found.present == nil, found.versions.isEmpty, !self.options.json || self.restore != nil || self.show != nil {
       let removed = try? await TrashSearch(client).all(at: found.path.description).files.last
@@ -107,10 +105,8 @@ package struct Versions: ClientCommand {
   }
 
   private func showVersion(_ version: TrashedFile, _ client: Client) async throws {
-    try await withErrorPath("\(self.file), version \(version.id)") {
-      try await StandardOutputErrors.translateBrokenPipe {
-        _ = try await client.download(version.currentPath.description, toDescriptor: 1)
-      }
+    try await StandardOutputErrors.translate(for: "\(self.file), version \(version.id)") {
+      _ = try await client.download(version.currentPath.description, toDescriptor: 1)
     }
     if version.item.isChanged { CommandOutput.printNote("\(self.file): \(TrashText.changed)") }
   }

@@ -2,13 +2,13 @@
 
 internal import Support
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Signals
 
 /// `btrpc watch`
-package struct WatchCommand: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct WatchCommand: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "watch",
     abstract: "Print changes of files as they happen, or run a command for each.",
     discussion: """
@@ -42,7 +42,7 @@ package struct WatchCommand: ClientCommand {
         btrpc watch /inbox --once -- ./import.sh
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Watch everything below the directory, up to 200,000 names.")
   var recursive = false
@@ -74,9 +74,7 @@ package struct WatchCommand: ClientCommand {
   @Argument(parsing: .postTerminator, help: "A command to run for each change, and its arguments.")
   var command: [String] = []
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if let after, WatchPosition(after) == nil {
       throw ValidationError("--after takes a position that --json has printed.")
     }
@@ -102,7 +100,7 @@ package struct WatchCommand: ClientCommand {
   /// Runs the command. Set only in the keeper process.
   @TaskLocal private static var commandRunner: ChangeCommandRunner?
 
-  package func run() async throws {
+  func run() async throws {
     if self.command.isEmpty { return try await self.connectAndRun() }
     guard let keeper = LockKeeper() else { return try await LockKeeper.run() }
     let (runner, signals) = (ChangeCommandRunner(self.command, in: keeper.commandGroup), keeper.signals())
@@ -113,7 +111,7 @@ package struct WatchCommand: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await withErrorPath(self.path.text) {
       guard let runner = Self.commandRunner else { return try await self.printChanges(client) }
       guard self.once,

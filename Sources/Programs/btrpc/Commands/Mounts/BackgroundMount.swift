@@ -3,9 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
-internal import FoundationEssentials
 private import Glibc
-internal import Signals
 
 /// Starts this program again in the background, to serve a mount.
 ///
@@ -48,7 +46,12 @@ enum BackgroundMount {
   ///
   /// - Throws: the exit status of the second process, which has printed the error.
   static func start() async throws {
-    let (pid, output) = try self.spawn()
+    let (pid, output) = try SecondProcess.start(failureText: "cannot start the program that serves the folder") {
+      actions, socket in
+      posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+      posix_spawn_file_actions_adddup2(&actions, socket, STDOUT_FILENO)
+      return [self.markerEnvironmentVariable: "1"]
+    }
     defer { close(output) }
     let status = try await LocalFile.onThread { () -> Int32? in
       var byte: UInt8 = 0
@@ -62,32 +65,5 @@ enum BackgroundMount {
     guard let status else { return }
     // As in shells: 128 plus the number of the signal.
     throw ExitCode(status & 0x7f == 0 ? max(status >> 8 & 0xff, 1) : 128 + status & 0x7f)
-  }
-
-  private static func spawn() throws -> (pid: pid_t, output: Int32) {
-    var ends: [Int32] = [-1, -1]
-    // Not a pipe: from Swift, a pipe cannot be created with close-on-exec set, and another child could inherit it.
-    guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
-      throw CommandFailure("no socket: \(String(cString: strerror(errno)))")
-    }
-    defer { close(ends[1]) }
-    var actions = posix_spawn_file_actions_t()
-    posix_spawn_file_actions_init(&actions)
-    defer { posix_spawn_file_actions_destroy(&actions) }
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-    posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
-    let all = ProcessInfo.processInfo.environment.merging([self.markerEnvironmentVariable: "1"]) { _, new in new }
-    var variables = all.map { strdup("\($0.key)=\($0.value)") } + [nil]
-    defer { for variable in variables { free(variable) } }
-    var pid: pid_t = 0
-    // Pass the arguments unchanged, byte by byte.
-    let code = ChildSignalSettings.withSpawnAttributes {
-      posix_spawn(&pid, "/proc/self/exe", &actions, $0, CommandLine.unsafeArgv, &variables)
-    }
-    guard code == 0 else {
-      close(ends[0])
-      throw CommandFailure("cannot start the program that serves the folder: \(String(cString: strerror(code)))")
-    }
-    return (pid, ends[0])
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 private import CLinux
 internal import FUSE
@@ -12,8 +12,8 @@ internal import Signals
 internal import Trust
 
 /// `btrpc mount`
-package struct MountCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct MountCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "mount",
     abstract: "Mount a directory of the domain as a folder that every program can use.",
     usage: """
@@ -84,7 +84,7 @@ package struct MountCommand: AsyncParsableCommand {
         btrpc umount ~/projects
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "List the mounted folders of this machine.")
   var list = false
@@ -196,9 +196,7 @@ package struct MountCommand: AsyncParsableCommand {
 
   private static let cacheSecondsMax = 86_400.0
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.rescuedPath != nil || self.rescueFolder != nil {
       guard self.rescuedPath != nil, self.rescueFolder != nil, self.path == nil, self.forgottenPath == nil, !self.list,
         self.statusFolder == nil, !self.keepsFiles
@@ -234,7 +232,7 @@ package struct MountCommand: AsyncParsableCommand {
     if self.foreground, self.log != nil { throw ValidationError("With --foreground there is no log file.") }
   }
 
-  package func run() async throws {
+  func run() async throws {
     if let statusFolder { return try await MountStatusReport(of: statusFolder).print(asJSON: self.options.json) }
     if let forgottenPath {
       return try await KeptFiles(forgottenPath, in: self.options.loadProfile()).remove()

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import FUSE
 private import Glibc
 internal import Mount
 
 /// `btrpc umount`
-package struct UmountCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct UmountCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "umount",
     abstract: "Unmount folders that 'btrpc mount' has mounted.",
     discussion: """
@@ -21,7 +21,7 @@ package struct UmountCommand: AsyncParsableCommand {
         btrpc umount --lazy ~/projects
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "Unmount even if programs are using it; they can still use their open files.")
   var lazy = false
@@ -32,13 +32,11 @@ package struct UmountCommand: AsyncParsableCommand {
   @Argument(help: "Folders of this machine.", completion: .directory)
   var folders: [String]
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.lazy, self.force { throw ValidationError("Choose --lazy or --force.") }
   }
 
-  package func run() async throws {
+  func run() async throws {
     let way: FUSEMount.UnmountMode = self.force ? .byForce : self.lazy ? .lazily : .whenUnused
     var hasFailed = false
     for folder in self.folders {

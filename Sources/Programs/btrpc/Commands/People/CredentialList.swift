@@ -2,13 +2,13 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc process list`
-package struct ProcessList: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessList: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the processes whose credentials are below a directory.",
     discussion: """
@@ -17,21 +17,19 @@ package struct ProcessList: ClientCommand {
         btrpc --json process list /site1 | jq -r '.[].addresses[]'
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "Where to look (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await CredentialListing(client, .process).print(below: self.path, json: self.options.json)
   }
 }
 
 /// `btrpc user list`
-package struct UserList: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct UserList: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the users whose credentials are below a directory.",
     discussion: """
@@ -39,14 +37,12 @@ package struct UserList: ClientCommand {
         btrpc user list /people
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "Where to look (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     try await CredentialListing(client, .user).print(below: self.path, json: self.options.json)
   }
 }

@@ -1,30 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc process`
-package struct ProcessCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "process", abstract: "Add, list and remove the processes of the domain.",
     subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self])
-
-  package init() {}
 }
 
 /// `btrpc user`
-package struct UserCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct UserCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "user", abstract: "Add, list and remove the users of the domain.",
     subcommands: [UserInvite.self, UserAdd.self, UserList.self, UserRemove.self])
-
-  package init() {}
 }
 
 /// The lifetime of a new credential, and whether it may replace another one.
-package struct CredentialTerms: ParsableArguments {
+struct CredentialTerms: ParsableArguments {
   @Option(help: "How many days the credential is valid (default: as long as the authority that issues it).")
   var days: Int?
 
@@ -35,9 +31,7 @@ package struct CredentialTerms: ParsableArguments {
       """)
   var replace = false
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.days.map((1...36_500).contains) ?? true else {
       throw ValidationError("A credential can be valid for 1 to 36500 days.")
     }
@@ -89,7 +83,7 @@ package struct CredentialTerms: ParsableArguments {
 }
 
 /// The terms of a new credential, and the destination of its join package.
-package struct IssueOptions: ParsableArguments {
+struct IssueOptions: ParsableArguments {
   @OptionGroup var terms: CredentialTerms
 
   @Option(
@@ -97,8 +91,6 @@ package struct IssueOptions: ParsableArguments {
     help: ArgumentHelp("Write the join package to this file instead of printing it.", valueName: "file"),
     completion: .file())
   var output: String?
-
-  package init() {}
 
   func issue(_ kind: CredentialKind, at path: RemotePath, request: String, _ client: Client) async throws -> JoinPackage
   {
@@ -152,8 +144,8 @@ package struct IssueOptions: ParsableArguments {
 }
 
 /// `btrpc process add`
-package struct ProcessAdd: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessAdd: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Issue a credential for a new process.",
     discussion: """
@@ -166,7 +158,7 @@ package struct ProcessAdd: ClientCommand {
         btrpc process add /node2 --services sector,filesystem --request node2.request > node2.join
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp("The services that the process hosts, separated by commas.", valueName: "services"),
@@ -188,15 +180,13 @@ package struct ProcessAdd: ClientCommand {
     transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     do { _ = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames) } catch {
       throw ValidationError(error.message)
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let services = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames)
     let request = try await IssueOptions.read(self.requestFile)
     try self.issue.terms.requireOwnKeyUnchanged(at: self.path, client)
@@ -210,8 +200,8 @@ package struct ProcessAdd: ClientCommand {
 }
 
 /// `btrpc process remove`
-package struct ProcessRemove: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessRemove: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "remove",
     abstract: "Remove a process from the domain.",
     discussion: """
@@ -224,24 +214,22 @@ package struct ProcessRemove: ClientCommand {
       """,
     aliases: ["rm"])
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(
     help: "The path of the process's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path.pathInDomain
-    try await CredentialRemoval(client, .process).remove(self.path, json: self.options.json)
+    try await CredentialRemoval(client: client, kind: .process).remove(self.path, json: self.options.json)
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
   }
 }
 
 /// `btrpc user add`
-package struct UserAdd: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct UserAdd: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Issue a credential for a person or program.",
     discussion: """
@@ -258,7 +246,7 @@ package struct UserAdd: ClientCommand {
         btrpc user add /owner --replace --create-profile new-profile
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     name: .customLong("request"), help: ArgumentHelp("The user's request, or -.", valueName: "file"),
@@ -274,15 +262,13 @@ package struct UserAdd: ClientCommand {
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard (self.requestFile == nil) != (self.createProfile == nil) else {
       throw ValidationError("Give either --request or --create-profile.")
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let request: String
     let former = self.issue.terms.replacesOwnCredential(self.path, client) ? client.profile.directory : nil
     if let createProfile {

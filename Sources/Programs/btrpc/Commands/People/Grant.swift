@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 
 /// A permission as an argument, such as `r`, `rw` or `rx`.
-package struct PermissionArgument: ExpressibleByArgument, Hashable, Sendable {
+struct PermissionArgument: ExpressibleByArgument, Hashable, Sendable {
   /// A sum of 4 for read, 2 for write, 1 for execute.
-  package let bits: UInt8
+  let bits: UInt8
 
-  package init?(argument: String) {
+  init?(argument: String) {
     var bits: UInt8 = 0
     for letter in argument {
       let bit: UInt8 =
@@ -29,8 +29,8 @@ package struct PermissionArgument: ExpressibleByArgument, Hashable, Sendable {
 }
 
 /// `btrpc grant`
-package struct Grant: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Grant: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "grant",
     abstract: "Give a user, process or group permission for a file or directory, and optionally its key.",
     usage: """
@@ -54,7 +54,7 @@ package struct Grant: ClientCommand {
         btrpc grant /site-b --parent
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp(
@@ -78,9 +78,7 @@ package struct Grant: ClientCommand {
     transform: RemotePath.parse)
   var principal: RemotePath?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.rejoinsParent {
       guard self.principal == nil, self.permission == nil, !self.key, !self.group else {
         throw ValidationError("--parent takes no principal and no other options.")
@@ -94,7 +92,7 @@ package struct Grant: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path.text
     let info = try await withErrorPath(path) {
       guard let principal else { return try await client.setCutOff(path, false) }
@@ -118,8 +116,8 @@ struct ChangedFileJSON: Encodable {
 }
 
 /// `btrpc revoke`
-package struct Revoke: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Revoke: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "revoke",
     abstract: "Take back permission for a file or directory, and its key.",
     usage: """
@@ -144,7 +142,7 @@ package struct Revoke: ClientCommand {
         btrpc revoke /site-b --parent
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(help: "The principal is a directory.")
   var group = false
@@ -162,9 +160,7 @@ package struct Revoke: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var principal: RemotePath?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.cutsOffFromParent {
       guard self.principal == nil, !self.group, !self.taskWaitFlags.wait else {
         throw ValidationError("--parent takes no principal and no other options.")
@@ -174,7 +170,7 @@ package struct Revoke: ClientCommand {
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path.text
     guard let principal else {
       let info = try await Self.explainingLastKeyRefusal(path) { try await client.setCutOff(path, true) }
@@ -209,8 +205,8 @@ extension Revoke {
 }
 
 /// `btrpc rekey`
-package struct Rekey: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct Rekey: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "rekey",
     abstract: "Give a file or directory, and everything below it, new keys.",
     discussion: """
@@ -223,16 +219,14 @@ package struct Rekey: ClientCommand {
         btrpc rekey /projects/x --wait
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var taskWaitFlags: TaskWaitFlags
 
   @Argument(help: "A file or directory.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let path = self.path.text
     let (info, task) = try await withErrorPath(path) { try await client.rekey(path) }
     try await self.taskWaitFlags.waitOrReport(task, of: path, client, json: self.options.json) {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// The options of an invitation.
-package struct InviteOptions: ParsableArguments {
+struct InviteOptions: ParsableArguments {
   @OptionGroup var terms: CredentialTerms
 
   @Option(help: "How many minutes the code is valid, up to 1440.")
@@ -19,9 +19,7 @@ package struct InviteOptions: ParsableArguments {
       valueName: "host:port"), transform: Self.address)
   var via: NetworkAddress?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard (1...1_440).contains(self.minutes) else {
       throw ValidationError(
         "A code can be valid for 1 to 1440 minutes.")
@@ -85,8 +83,8 @@ package struct InviteOptions: ParsableArguments {
 }
 
 /// `btrpc process invite`
-package struct ProcessInvite: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct ProcessInvite: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "invite",
     abstract: "Let a new machine join with a short code: no files to copy.",
     discussion: """
@@ -104,7 +102,7 @@ package struct ProcessInvite: ClientCommand {
         btrpc process invite /vault/disk1 --services sector
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     help: ArgumentHelp("The services that the process hosts, separated by commas.", valueName: "services"),
@@ -121,15 +119,13 @@ package struct ProcessInvite: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     do { _ = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames) } catch {
       throw ValidationError(error.message)
     }
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let services = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames)
     let notes = await DelegationNotes(adding: self.path, hosting: services, client)
     let package = try await self.invitation.invite(
@@ -140,8 +136,8 @@ package struct ProcessInvite: ClientCommand {
 }
 
 /// `btrpc user invite`
-package struct UserInvite: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct UserInvite: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "invite",
     abstract: "Let a person at another machine join with a short code: no files to copy.",
     discussion: """
@@ -154,16 +150,14 @@ package struct UserInvite: ClientCommand {
         btrpc user invite /people/ann
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @OptionGroup var invitation: InviteOptions
 
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let package = try await self.invitation.invite(
       .user, at: self.path, typedAt: "btrpc setup", client, json: self.options.json)
     if self.options.json { return }

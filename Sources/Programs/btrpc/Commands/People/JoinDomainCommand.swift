@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 private import Glibc
 internal import Trust
 
 /// `btrpc setup`: joins a domain with the code of an invitation.
-package struct JoinDomainCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct JoinDomainCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "setup",
     abstract: "Join a domain from this machine, with the code of an invitation.",
     discussion: """
@@ -21,14 +21,12 @@ package struct JoinDomainCommand: AsyncParsableCommand {
         btrpc setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: "The code that 'btrpc user invite' shows, or '-' to read it from standard input (default: ask for it).")
   var code: String?
 
-  package init() {}
-
-  package func validate() throws { if let code, code != "-" { _ = try Self.ticket(code) } }
+  func validate() throws { if let code, code != "-" { _ = try Self.ticket(code) } }
 
   private static func ticket(_ text: String) throws -> InvitationTicket {
     do { return try InvitationTicket(parsing: text) } catch { throw ValidationError("\(error).") }
@@ -40,7 +38,7 @@ package struct JoinDomainCommand: AsyncParsableCommand {
     var profile: String
   }
 
-  package func run() async throws {
+  func run() async throws {
     let directory = self.options.profileDirectory
     try self.requireNotJoined(directory)
     let ticket = try self.readTicket()

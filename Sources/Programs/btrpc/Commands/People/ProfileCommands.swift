@@ -1,27 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc profile`
-package struct ProfileCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProfileCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "profile", abstract: "Show the profile, or make one.",
     subcommands: [ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, SetProfileDNSName.self])
-
-  package init() {}
 }
 
 /// `btrpc profile show`
-package struct ProfileShow: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProfileShow: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "show", abstract: "Show your identity, your domain, and the processes that calls start from.")
 
-  @OptionGroup package var options: GlobalOptions
-
-  package init() {}
+  @OptionGroup var options: GlobalOptions
 
   private struct Shown: Encodable {
     var directory: String
@@ -33,7 +29,7 @@ package struct ProfileShow: AsyncParsableCommand {
     var dns: String?
   }
 
-  package func run() async throws {
+  func run() async throws {
     let profile = try self.options.loadProfile()
     let expires = profile.expires
     let shown = Shown(
@@ -55,8 +51,8 @@ package struct ProfileShow: AsyncParsableCommand {
 }
 
 /// `btrpc profile request`
-package struct ProfileRequest: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProfileRequest: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "request",
     abstract: "Make keys in a new profile directory, and print the request for a credential.",
     discussion: """
@@ -67,19 +63,17 @@ package struct ProfileRequest: AsyncParsableCommand {
         btrpc profile request ~/.config/blocktree > ann.request
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "A new directory, or an existing profile.", completion: .directory)
   var directory: String
-
-  package init() {}
 
   private struct Made: Encodable {
     var directory: String
     var request: String
   }
 
-  package func run() async throws {
+  func run() async throws {
     let directory = self.directory
     let request = try await LocalFile.onThread { try Profile.makeCredentialRequest(at: directory) }
     if self.options.json { return try JSONOutput.print(Made(directory: directory, request: request)) }
@@ -88,8 +82,8 @@ package struct ProfileRequest: AsyncParsableCommand {
 }
 
 /// `btrpc profile join`
-package struct ProfileJoin: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProfileJoin: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "join",
     abstract: "Complete a profile with the join package that was issued for its request.",
     discussion: """
@@ -97,7 +91,7 @@ package struct ProfileJoin: AsyncParsableCommand {
         btrpc profile join ~/.config/blocktree --credential ann.join
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     name: .customLong("credential"), help: ArgumentHelp("The join package, or -.", valueName: "file"),
@@ -107,9 +101,7 @@ package struct ProfileJoin: AsyncParsableCommand {
   @Argument(help: "The directory that 'btrpc profile request' made.", completion: .directory)
   var directory: String
 
-  package init() {}
-
-  package func run() async throws {
+  func run() async throws {
     let package = try JoinPackage(pemRepresentation: try await IssueOptions.read(self.joinPackageFile))
     let directory = self.directory
     try await LocalFile.onThread { try Profile.join(package, in: directory) }
@@ -118,8 +110,8 @@ package struct ProfileJoin: AsyncParsableCommand {
 }
 
 /// `btrpc profile renew`
-package struct ProfileRenew: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct ProfileRenew: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "renew",
     abstract: "Renew the profile's certificate, even if it has expired. The keys stay the same.",
     discussion: """
@@ -132,7 +124,7 @@ package struct ProfileRenew: AsyncParsableCommand {
         btrpc --profile ann profile renew --authority home/profile
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(
     name: .customLong("authority"), help: ArgumentHelp("A profile that holds an authority.", valueName: "dir"),
@@ -145,9 +137,7 @@ package struct ProfileRenew: AsyncParsableCommand {
   @Option(help: "How many days the credential is valid (default: as long as the authority).")
   var days: Int?
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     if self.authorityProfile != nil, self.rootKey != nil {
       throw ValidationError("Give either --authority or --root-key.")
     }
@@ -162,7 +152,7 @@ package struct ProfileRenew: AsyncParsableCommand {
     var authorityExpires: String?
   }
 
-  package func run() async throws {
+  func run() async throws {
     let source: AuthoritySource? =
       self.rootKey.map { AuthoritySource.rootKey($0) } ?? self.authorityProfile.map { AuthoritySource.profile($0) }
     let (directory, lifetime) = (self.options.profileDirectory, self.days.map { Duration.seconds($0 * 86_400) })
@@ -180,8 +170,8 @@ package struct ProfileRenew: AsyncParsableCommand {
 }
 
 /// `btrpc profile dns`
-package struct SetProfileDNSName: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct SetProfileDNSName: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "dns",
     abstract: "Set the domain's DNS name, which is used to find processes if none in the profile can be reached.",
     discussion: """
@@ -193,7 +183,7 @@ package struct SetProfileDNSName: AsyncParsableCommand {
         btrpc profile dns --remove
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "The name.")
   var name: String?
@@ -201,9 +191,7 @@ package struct SetProfileDNSName: AsyncParsableCommand {
   @Flag(help: "Remove the name from the profile.")
   var remove = false
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard self.remove == (self.name == nil) else { throw ValidationError("Give either a name or --remove.") }
   }
 
@@ -212,7 +200,7 @@ package struct SetProfileDNSName: AsyncParsableCommand {
     var dns: String?
   }
 
-  package func run() async throws {
+  func run() async throws {
     let (directory, name) = (self.options.profileDirectory, self.name)
     try await LocalFile.onThread { try Profile.setDNS(name, in: directory) }
     if self.options.json {

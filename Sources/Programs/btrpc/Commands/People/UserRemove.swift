@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Trust
 
 /// `btrpc user remove`
-package struct UserRemove: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct UserRemove: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "remove",
     abstract: "Lock a user out for good.",
     discussion: """
@@ -19,27 +19,20 @@ package struct UserRemove: ClientCommand {
       """,
     aliases: ["rm"])
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: "The path of the user's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
-    try await CredentialRemoval(client, .user).remove(self.path, json: self.options.json)
+  func run(_ client: Client) async throws {
+    try await CredentialRemoval(client: client, kind: .user).remove(self.path, json: self.options.json)
   }
 }
 
 /// Removes a credential from the tree if it has the expected kind.
 struct CredentialRemoval {
-  private let client: Client
-  private let kind: VerifiedCredential.PrincipalKind
-
-  init(_ client: Client, _ kind: VerifiedCredential.PrincipalKind) {
-    self.client = client
-    self.kind = kind
-  }
+  let client: Client
+  let kind: VerifiedCredential.PrincipalKind
 
   private struct Removed: Encodable {
     var path: String

@@ -1,26 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import Trees
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import FoundationEssentials
 
 /// `btrpc sector`
-package struct SectorCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct SectorCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "sector", abstract: "Inspect the stored data: sealed sectors, inode records, signatures.",
     subcommands: [SectorRead.self, SectorInode.self, SectorVerify.self])
-
-  package init() {}
 }
 
 /// A file, given by its id `generation:inode` or by its path.
-package enum FileArgument: ExpressibleByArgument, Hashable, Sendable {
+enum FileArgument: ExpressibleByArgument, Hashable, Sendable {
   case id(BlocktreeClient.FileID)
   case path(RemotePath)
 
-  package init?(argument: String) {
+  init?(argument: String) {
     if let id = BlocktreeClient.FileID(argument) {
       self = .id(id)
     } else if let path = RemotePath(argument: argument) {
@@ -55,8 +53,8 @@ package enum FileArgument: ExpressibleByArgument, Hashable, Sendable {
 }
 
 /// `btrpc sector read`
-package struct SectorRead: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct SectorRead: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "read",
     abstract: "Fetch sealed sectors or tree nodes as they are stored.",
     discussion: """
@@ -68,7 +66,7 @@ package struct SectorRead: ClientCommand {
         btrpc sector read 1:17 --level 1 --index 0
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: "The first sector or node.")
   var index: UInt64 = 0
@@ -90,9 +88,7 @@ package struct SectorRead: ClientCommand {
   @Argument(help: ArgumentHelp("GENERATION:INODE, or a path.", valueName: "file"))
   var file: FileArgument
 
-  package init() {}
-
-  package func validate() throws {
+  func validate() throws {
     guard (1...65_536).contains(self.count) else { throw ValidationError("The count must be 1 to 65536.") }
   }
 
@@ -103,7 +99,7 @@ package struct SectorRead: ClientCommand {
     var bytes: Data
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let id = try await self.file.resolve(client)
     let sectors = try await self.file.sectors(client, id)
     var run = Blocktree_V1_SectorRun()

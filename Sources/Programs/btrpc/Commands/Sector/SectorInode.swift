@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Inodes
 internal import Trust
 
 /// `btrpc sector inode`
-package struct SectorInode: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct SectorInode: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "inode",
     abstract: "Show an inode's record: its parts, their signers, and the cluster's acceptance.",
     discussion: """
@@ -19,14 +19,12 @@ package struct SectorInode: ClientCommand {
         btrpc --json sector inode /home/ann/notes.txt
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Argument(help: ArgumentHelp("GENERATION:INODE, or a path.", valueName: "file"))
   var file: FileArgument
 
-  package init() {}
-
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     let id = try await self.file.resolve(client)
     let sectors = try await self.file.sectors(client, id)
     let record = try await withErrorPath(self.file.text) {

@@ -2,14 +2,14 @@
 
 internal import Administration
 internal import Trees
-package import ArgumentParser
-package import BlocktreeClient
+internal import ArgumentParser
+internal import BlocktreeClient
 internal import Inodes
 internal import Trust
 
 /// `btrpc sector verify`
-package struct SectorVerify: ClientCommand {
-  package static let configuration = CommandConfiguration(
+struct SectorVerify: ClientCommand {
+  static let configuration = CommandConfiguration(
     commandName: "verify",
     abstract: "Fetch all stored data of files, and verify it on this machine.",
     discussion: """
@@ -21,15 +21,13 @@ package struct SectorVerify: ClientCommand {
         btrpc sector verify /home/ann/notes.txt
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
 
   @Argument(help: ArgumentHelp("GENERATION:INODE, or a path.", valueName: "file"))
   var files: [FileArgument]
-
-  package init() {}
 
   private struct VerifiedFile: Encodable {
     struct Finding: Encodable {
@@ -49,7 +47,7 @@ package struct SectorVerify: ClientCommand {
     var findings: [Finding]
   }
 
-  package func run(_ client: Client) async throws {
+  func run(_ client: Client) async throws {
     var results: [VerifiedFile] = []
     try await self.forEach(self.files) { file in
       let id = try await file.resolve(client)

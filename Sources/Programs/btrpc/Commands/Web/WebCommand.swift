@@ -2,7 +2,7 @@
 
 internal import Support
 internal import Trees
-package import ArgumentParser
+internal import ArgumentParser
 internal import BlocktreeClient
 internal import Foundation
 private import Glibc
@@ -10,8 +10,8 @@ internal import Signals
 internal import Web
 
 /// `btrpc web`
-package struct WebCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
+struct WebCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
     commandName: "web",
     abstract: "Use the domain in the browser: files, processes and people.",
     discussion: """
@@ -27,7 +27,7 @@ package struct WebCommand: AsyncParsableCommand {
         btrpc web --no-browser --port 8017 --password-file ~/.config/blocktree/web-password
       """)
 
-  @OptionGroup package var options: GlobalOptions
+  @OptionGroup var options: GlobalOptions
 
   @Option(help: ArgumentHelp("Listen on this port (default: any free port).", valueName: "number"))
   var port: UInt16 = 0
@@ -47,8 +47,6 @@ package struct WebCommand: AsyncParsableCommand {
   @Argument(help: "The directory to open (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
-  package init() {}
-
   private struct Report: Encodable {
     struct WebDAV: Encodable {
       var url: String
@@ -60,7 +58,7 @@ package struct WebCommand: AsyncParsableCommand {
     var webDAV: WebDAV
   }
 
-  package func run() async throws {
+  func run() async throws {
     let profile = try self.options.loadProfile()
     if let reminder = profile.reminder() { CommandOutput.printError(Terminal.escaped("btrpc: \(reminder)")) }
     let start = self.path.flatMap { WebPath(tree: $0.pathInDomain) } ?? .root
