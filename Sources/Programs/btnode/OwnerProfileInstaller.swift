@@ -14,12 +14,8 @@ struct OwnerProfileInstaller {
     var advice: String?
   }
 
-  private let directory: NodeDirectory
+  let directory: NodeDirectory
   private let environment = ProcessInfo.processInfo.environment
-
-  init(of directory: NodeDirectory) {
-    self.directory = directory
-  }
 
   /// The user who has called `sudo`, and will use the profile.
   static var sudoUser: (name: String, number: UInt32, home: String)? {

@@ -159,7 +159,7 @@ struct Restore: AsyncParsableCommand {
     // systemd gives the directory to another user, and the profile with it.
     let profile =
       if unit != nil, revived.owner != nil {
-        try await OwnerProfileInstaller(of: directory).install()
+        try await OwnerProfileInstaller(directory: directory).install()
       } else {
         OwnerProfileInstaller.LocationWithAdvice(path: directory.profile)
       }

@@ -113,7 +113,7 @@ struct Setup: AsyncParsableCommand {
     }
     let directory = outcome.directory
     // Move the profile before systemd gives the directory to another user.
-    let profile = try await OwnerProfileInstaller(of: directory).install()
+    let profile = try await OwnerProfileInstaller(directory: directory).install()
     Output.line(
       """
       domain   \(made.domain)

@@ -76,8 +76,8 @@ struct WebSite: Sendable {
     }
     switch request.path {
     case "/": return .response(.redirect(to: "/files" + self.startPath.encoded))
-    case "/domain": return .response(await DomainPage(self).response(request))
-    case "/people": return .response(await PeoplePage(self).response(request))
+    case "/domain": return .response(await DomainPage(site: self).response(request))
+    case "/people": return .response(await PeoplePage(site: self).response(request))
     default: return await FilesSite(self).answer(request) ?? .response(self.notFoundPage(request))
     }
   }

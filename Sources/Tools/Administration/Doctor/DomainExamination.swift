@@ -72,7 +72,8 @@ package struct DomainExamination: Sendable {
     // Wait for an election, which takes less than a second.
     if facts.clusters.contains(where: { !$0.hasLeader && $0.spareCount >= 0 }) {
       try? await Task.sleep(for: .seconds(1))
-      facts.processes = await self.examine(facts.processes.map(QueryTarget.init)).sorted { $0.name < $1.name }
+      let targets = facts.processes.map { QueryTarget(path: $0.path, addresses: $0.addresses, services: $0.services) }
+      facts.processes = await self.examine(targets).sorted { $0.name < $1.name }
     }
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
@@ -98,16 +99,6 @@ package struct DomainExamination: Sendable {
     var path: String?
     var addresses: [String]
     var services: [String] = []
-
-    init(path: String?, addresses: [String], services: [String] = []) {
-      self.path = path
-      self.addresses = addresses
-      self.services = services
-    }
-
-    init(_ process: DomainFacts.Process) {
-      self.init(path: process.path, addresses: process.addresses, services: process.services)
-    }
   }
 
   private static func startingPoints(_ profile: Profile) -> [QueryTarget] {

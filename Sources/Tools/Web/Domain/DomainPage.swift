@@ -10,8 +10,6 @@ internal import HummingbirdCore
 struct DomainPage: Sendable {
   let site: WebSite
 
-  init(_ site: WebSite) { self.site = site }
-
   func response(_ request: RequestHead) async -> Response {
     let status = await self.site.domainStatusCache.status()
     return self.site.page(request, "Domain", DomainView(status).html())

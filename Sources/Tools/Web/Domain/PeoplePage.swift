@@ -10,8 +10,6 @@ internal import HummingbirdCore
 struct PeoplePage: Sendable {
   let site: WebSite
 
-  init(_ site: WebSite) { self.site = site }
-
   func response(_ request: RequestHead) async -> Response {
     do {
       let list = try await PeopleSearch(self.site.client).run()
