@@ -36,7 +36,7 @@ struct ReadConfirmationTests {
   func unconfirmedTerm() async throws {
     let group = try await InProcessCluster()
     let sectors = try group.group
-    let unconfirmed = ReadConfirmation.ReadState.unconfirmed(ObjectIdentifier(sectors), term: 7)
+    let unconfirmed = ReadConfirmation.ReadState.unconfirmed(ObjectIdentifier(sectors.log), term: 7)
     #expect(await self.end(sectors) {} == .unread)
     // A follower confirms at once.
     let asked = await self.end(sectors) {
@@ -70,7 +70,7 @@ struct ReadConfirmationTests {
       #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil))
       #expect(ReadConfirmation.currentDeferred == nil)
     }
-    #expect(committed == .confirmed(ObjectIdentifier(sectors)))
+    #expect(committed == .confirmed(ObjectIdentifier(sectors.log)))
     // An uncertain commit must not be repeated, and confirms nothing.
     let uncertain = await self.end(sectors, owing: 7) {
       ReadConfirmation.noteCommit(to: sectors.log, confirmsReads: false)
