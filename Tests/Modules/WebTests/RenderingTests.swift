@@ -2,7 +2,6 @@
 
 import Administration
 import Trees
-import ArgumentParser
 import BlocktreeClient
 import Testing
 import Web
