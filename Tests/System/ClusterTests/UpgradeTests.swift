@@ -186,7 +186,7 @@ struct UpgradeTests {
   }
 
   @Test(
-    "a mount gets no leases, and shows each change, until the last process is upgraded",
+    "a mount shows each change during an upgrade, and gets leases only if all processes know them",
     .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
   func leases() async throws {
     let former = try #require(ReleasePrograms.former)
@@ -202,8 +202,11 @@ struct UpgradeTests {
         }
         func leaseCount() async throws -> Double { try await cluster.metric("blocktree_cluster_leases", of: 0) }
         try await cluster.transferLeadership(to: 0)
-        try await eventually("the mount has asked for leases, and has given up") {
+        // Releases that support format level 2 know leases.
+        let formerKnowsLeases = try await cluster.status(of: 2).supportedFormatLevel >= 2
+        try await eventually("the mount has got leases, or has given up") {
           _ = try await mode()
+          if formerKnowsLeases { return try await leaseCount() > 0 }
           try #require(try await leaseCount() == 0)
           let call = ["method": "blocktree.v1.FilesystemService/HoldLeases", "status": "OK"]
           return try await cluster.metric("blocktree_calls_total", of: 0, call) > 0
