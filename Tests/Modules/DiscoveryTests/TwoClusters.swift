@@ -64,8 +64,10 @@ final class TwoClusters: Sendable {
       _ = try await rootFilesystem.creations.makeDirectory(
         directory, mode: Mode(truncating: 0o755), parents: false, request)
     }
-    _ = try await rootFilesystem.credentials.addCredential(eve.file.bytes, request)
-    let admission = try await rootFilesystem.credentials.addCredential(nas.file.bytes, request)
+    _ = try await rootFilesystem.credentials.addCredential(
+      eve.file.bytes, request, refusesFormerPath: false, mustBeNew: false)
+    let admission = try await rootFilesystem.credentials.addCredential(
+      nas.file.bytes, request, refusesFormerPath: false, mustBeNew: false)
     let place = try await rootFilesystem.core.resolvedPath(of: sitePath, for: InProcessDomain.owner, follow: false)
     guard let key = place.found?.state.key else { throw FilesystemError.noKey(admission.credentialDirectory) }
     try await domain.withCluster(serving: sitePath, by: nas, admission, below: root) { site in
@@ -143,7 +145,8 @@ final class TwoClusters: Sendable {
     // The root cluster stores the credentials directly in the site's directory.
     let filesystem =
       principal.path.parent == path("/site") ? self.root.filesystem : self.filesystem(for: principal.path)
-    _ = try await filesystem.credentials.addCredential(principal.file.bytes, self.asOwner)
+    _ = try await filesystem.credentials.addCredential(
+      principal.file.bytes, self.asOwner, refusesFormerPath: false, mustBeNew: false)
     self.note(principal)
     return .credential(principal.credential)
   }

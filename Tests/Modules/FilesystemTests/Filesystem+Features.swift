@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Actors
 import Inodes
 import Sectors
 import Trust
@@ -280,5 +281,19 @@ extension Filesystem {
     _ rename: Rename, _ displacement: Displacement, _ edit: inout Edit
   ) async throws(FilesystemError) -> FileID {
     try await self.parts.renames.performRename(rename, displacement, &edit)
+  }
+}
+
+/// Calls without a credential, whose removal would close the files.
+extension OpenFiles {
+  func open(
+    _ path: some FileReferenceConvertible, writes: Bool, creation: Creation? = nil, owner: ActorAddress? = nil,
+    after proof: [UInt8] = [], for caller: CallerIdentity
+  ) async throws(FilesystemError) -> Opened {
+    try await self.open(path, writes: writes, creation: creation, owner: owner, after: proof, for: caller, with: nil)
+  }
+
+  func renewLeases(_ addresses: [String], for caller: CallerIdentity) throws(FilesystemError) -> [LeaseState?] {
+    try self.renewLeases(addresses, for: caller, with: nil)
   }
 }

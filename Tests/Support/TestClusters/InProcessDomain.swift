@@ -33,7 +33,7 @@ package final class InProcessDomain: Certifier, Sendable {
     try await self.withGroup { group in
       let format = DomainInitializer(
         process: self.process.file, person: self.person.file, root: AgreementPrivateKey().publicKey,
-        domain: self.authority.domain, time: presentTime())
+        domain: self.authority.domain, time: presentTime(), isClosed: false)
       try await format.commit(
         to: group, as: self.process.credential,
         signer: RecordSigner(

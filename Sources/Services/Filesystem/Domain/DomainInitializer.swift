@@ -25,7 +25,7 @@ package struct DomainInitializer: Sendable {
   ///   - trash: the root directory's rule for removed and replaced files; nil to delete them.
   package init(
     process: CredentialFile, person: CredentialFile, root: AgreementPublicKey, domain: DomainID, time: Int64,
-    isClosed: Bool = false, trash: TrashRule? = nil
+    isClosed: Bool, trash: TrashRule? = nil
   ) {
     self.trash = trash
     self.deniesAnonymousAccess = isClosed

@@ -25,7 +25,7 @@ package struct CredentialFiles: Sendable {
   ///   (`credentialOutdated`) when it is older than one that was removed from the path; `formerPrincipal`; `notFound`
   ///   when the directory does not exist.
   package func addCredential(
-    _ bytes: [UInt8], _ request: OperationContext, refusesFormerPath: Bool = false, mustBeNew: Bool = false
+    _ bytes: [UInt8], _ request: OperationContext, refusesFormerPath: Bool, mustBeNew: Bool
   ) async throws(FilesystemError) -> JoinData {
     _ = try request.writingPrincipal()
     let member = try await self.core.requireMember()

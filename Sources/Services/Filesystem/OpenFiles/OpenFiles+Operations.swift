@@ -20,7 +20,7 @@ extension OpenFiles {
   ///
   /// - Parameter credential: the credential that the caller has proved to hold in this call.
   package func renewLeases(
-    _ addresses: [String], for caller: CallerIdentity, with credential: VerifiedCredential? = nil
+    _ addresses: [String], for caller: CallerIdentity, with credential: VerifiedCredential?
   ) throws(FilesystemError) -> [LeaseState?] {
     var kept: [LeaseState?] = []
     var proofCount = 0

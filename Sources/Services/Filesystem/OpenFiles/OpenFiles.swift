@@ -144,7 +144,7 @@ package final class OpenFiles: Sendable {
   ///     tree.
   package func open(
     _ path: some FileReferenceConvertible, writes: Bool, creation: Creation? = nil, owner: ActorAddress? = nil,
-    after proof: [UInt8] = [], for caller: CallerIdentity, with credential: VerifiedCredential? = nil
+    after proof: [UInt8] = [], for caller: CallerIdentity, with credential: VerifiedCredential?
   ) async throws(FilesystemError) -> Opened {
     let principal = try OperationContext(caller: caller).writingPrincipal()
     let asked = self.now()
