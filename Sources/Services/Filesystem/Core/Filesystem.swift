@@ -439,6 +439,16 @@ package final class Filesystem: Sendable {
     }
   }
 
+  /// Commits an edit of an inode's content, and caches the new version. Returns nil if this changed nothing.
+  func commit(_ edit: inout Edit, of state: InodeState, tree: inout IntegrityTree, entries: DirectoryEntries?)
+    async throws(FilesystemError) -> InodeRecord?
+  {
+    guard let record = try await self.commit(&edit)?[state.fileID] else { return nil }
+    if tree.loadedNodeCount > 64 { tree.forgetUnchangedNodes() }
+    self.inodes.remember(InodeState.VerifiedVersion(record: record, tree: tree, directory: entries), of: state)
+    return record
+  }
+
   /// Commits prepared changes of one generation. Returns nil if this changed nothing, because another change
   /// conflicted, or because an earlier attempt of the operation was already applied.
   func commit(

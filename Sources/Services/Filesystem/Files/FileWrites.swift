@@ -134,10 +134,8 @@ package struct FileWrites: Sendable {
         extendedAttributes: try self.core.updatedExtendedAttributes(of: known.record, state, after: attributes))
     }
     edit.put(draft)
-    guard let record = try await self.core.commit(&edit)?[state.fileID] else { return nil }
-    if change.tree.loadedNodeCount > 64 { change.tree.forgetUnchangedNodes() }
-    self.core.inodes.remember(InodeState.VerifiedVersion(record: record, tree: change.tree, directory: nil), of: state)
-    return self.core.info(of: record, key: key)
+    let record = try await self.core.commit(&edit, of: state, tree: &change.tree, entries: nil)
+    return record.map { self.core.info(of: $0, key: key) }
   }
 }
 

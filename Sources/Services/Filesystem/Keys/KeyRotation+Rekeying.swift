@@ -379,11 +379,7 @@ extension KeyRotation {
     draft.content = new
     draft.blocks = change.blocks
     edit.put(draft)
-    guard let record = try await self.core.commit(&edit)?[state.fileID] else { return nil }
-    if change.tree.loadedNodeCount > 64 { change.tree.forgetUnchangedNodes() }
-    self.core.inodes.remember(
-      InodeState.VerifiedVersion(record: record, tree: change.tree, directory: known.directory), of: state)
-    return done
+    return try await self.core.commit(&edit, of: state, tree: &change.tree, entries: known.directory).map { _ in done }
   }
 
   /// The first run of adjacent sectors that use a former key.

@@ -323,7 +323,7 @@ struct Rename: Sendable {
   /// The directories in the trash that contain the old name, each with its parent.
   var trashedDirectories: [(parent: InodeState, directory: InodeState)] = []
   /// Whether the lookup found no file with the new name. If a file has taken it since then, the path must be resolved
-  /// again, because that file may have to go to the trash.
+  /// again, because that file may belong in the trash.
   var expectsFreeName = false
   /// The old path, if it names an item in the trash.
   var placeInTrash: ResolvedPath?
