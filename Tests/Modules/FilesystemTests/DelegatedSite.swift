@@ -314,7 +314,7 @@ struct GatedVolume: Volume {
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError) {
     await self.gate.arrive()
     try self.gate.reach()
-    try await self.base.keepOpen(opened, closed: closed, for: self.caller)
+    try await self.base.openFiles.keepOpen(opened, closed: closed, for: self.caller, in: self.base)
   }
   func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
     try self.gate.reach()

@@ -23,7 +23,7 @@ struct MeetingTests {
         let next = try #require(try edit.sign().records.first)
         let pending = PendingChange()
         pending.complete(.failure(.noSpace))
-        group.state.withLock {
+        group.leaderState.withLock {
           $0.inFlight.add(
             .init(commit: .max, record: next, nodes: [:], digest: nil, pending: pending), to: next.fileID.inode)
         }
@@ -36,7 +36,7 @@ struct MeetingTests {
             left -= 1
             return left == 0
           }
-          if isKnown { group.state.withLock { $0.inFlight.removeFailed(.max, [next.fileID.inode]) } }
+          if isKnown { group.leaderState.withLock { $0.inFlight.removeFailed(.max, [next.fileID.inode]) } }
           return presentTime()
         }.core
         let before = try #require(try await group.record(.rootDirectory)).version

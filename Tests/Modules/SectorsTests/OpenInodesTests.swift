@@ -71,7 +71,7 @@ struct OpenInodesTests {
     let (outside, gone) = (try await test.makeFile().fileID, try await test.number())
     func keep(_ files: [FileID]) async throws {
       let opened = files.map { OpenInode($0, opening: .random()) }
-      try await test.group.keepOpen(opened, closed: [], for: site.credential)
+      try await test.group.openFiles.keepOpen(opened, closed: [], for: site.credential, in: test.group)
     }
     func remove(_ file: FileID) async throws {
       var removal = Commit()

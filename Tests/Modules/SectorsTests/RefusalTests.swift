@@ -25,7 +25,7 @@ struct RefusalTests {
     let closed = try inode.next(.attributes, by: ann)
     let number = inode.fileID.inode
     let pending = PendingChange()
-    group.state.withLock {
+    group.leaderState.withLock {
       $0.inFlight.add(.init(commit: .max, record: closed, nodes: [:], digest: nil, pending: pending), to: number)
     }
     async let judged = group.perform([commit], by: bob.credential)
@@ -37,7 +37,7 @@ struct RefusalTests {
     #expect(try await group.record(inode.fileID)?.version == 1)
     if isDurable { return }
     // A retry finds the old permissions.
-    group.state.withLock { $0.inFlight.removeFailed(.max, [number]) }
+    group.leaderState.withLock { $0.inFlight.removeFailed(.max, [number]) }
     try await test.apply(commit, by: bob)
     #expect(try await test.read(his) == [0: sector(1)])
   }

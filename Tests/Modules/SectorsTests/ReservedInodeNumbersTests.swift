@@ -17,7 +17,7 @@ struct ReservedInodeNumbersTests {
     let test = try await InProcessCluster()
     let (ann, bob, group) = (test.domain.ann.path, test.domain.bob.path, try test.group)
     let last = try await group.allocateInodes(1, for: ann)
-    let term = group.state.withLock { $0.term }
+    let term = group.leaderState.withLock { $0.term }
     #expect(throws: StoreError.noSpace) {
       try group.assignInodeNumbers(last + 1..<last + 3, to: ann, in: term) { _ throws(StoreError) in throw .noSpace }
     }

@@ -37,7 +37,7 @@ extension Filesystem {
 
   func requireLeadingMember() async throws(FilesystemError) {
     let member = try await self.requireMember()
-    do { try await member.requireLeadership() } catch {
+    do { try await member.requireLeadingTerm() } catch {
       throw FilesystemError(error, sectorSize: member.sectorSize)
     }
   }

@@ -6,6 +6,7 @@ internal import Raft
 internal import Replication
 internal import SectorStore
 internal import Traces
+internal import Trust
 
 /// The part of the core that features use: it proposes changes, confirms reads, and reads records and facts.
 final class ClusterLog: Sendable {
@@ -13,14 +14,14 @@ final class ClusterLog: Sendable {
   let replica: ReplicaDriver
   let home: ClusterHome
   let members: ClusterMembers
-  private let leases: LeaseKeeper
+  private let hooks: any SectorHooks
   private let state: LeaderState
   let now: @Sendable () -> Int64
   let monotonicNow: @Sendable () -> ContinuousClock.Instant
   let generation: Generation
 
   init(
-    store: SectorStore, replica: ReplicaDriver, home: ClusterHome, members: ClusterMembers, leases: LeaseKeeper,
+    store: SectorStore, replica: ReplicaDriver, home: ClusterHome, members: ClusterMembers, hooks: any SectorHooks,
     state: LeaderState, now: @escaping @Sendable () -> Int64,
     monotonicNow: @escaping @Sendable () -> ContinuousClock.Instant
   ) {
@@ -28,7 +29,7 @@ final class ClusterLog: Sendable {
     self.replica = replica
     self.home = home
     self.members = members
-    self.leases = leases
+    self.hooks = hooks
     self.state = state
     self.now = now
     self.monotonicNow = monotonicNow
@@ -182,15 +183,8 @@ final class ClusterLog: Sendable {
   private func loadStateForTerm(_ term: UInt64) throws(StoreError) {
     if self.state.withLock({ $0.term == term }) { return }
     let counts = try Self.inodeCounts(self.store)
-    let nextGeneration = try GenerationRegistry.nextGeneration(self.store)
     let freeze = try Freeze(of: self.store)
-    let storedLocks = try ClusterLocks.locks(in: self.store)
-    let locks = LeaderLockTable(
-      storedLocks, term: term, lastToken: try self.store.storedNumber(FencingTokens.factKey),
-      at: self.monotonicNow())
-    let openInodes = OpenInodes(
-      isMarked: try OpenFileRegistry.hasOpenInodesMark(in: self.store), at: self.monotonicNow())
-    let leaseSummaries = try LeaseSummary.all(in: self.store)
+    let beginFeatures = try self.hooks.loadTerm(term, from: self)
     self.state.withLock { state in
       guard state.term < term else { return }
       state.term = term
@@ -198,12 +192,10 @@ final class ClusterLog: Sendable {
       state.operations = [:]
       state.credentialPaths = [:]
       state.nextInode = max(counts.nextInode, InodeNumber.domainRoot.rawValue + 1)
-      state.generations = GenerationAllocator(next: nextGeneration)
       state.inodeCount = counts.inodes
       state.freeze = freeze
       state.retired = []
-      state.files = LocksAndOpenInodes(locks: locks, openInodes: openInodes)
-      self.leases.begin(term: term, inheriting: leaseSummaries)
+      beginFeatures()
     }
   }
 
@@ -270,4 +262,24 @@ extension SectorStore {
     guard bytes.count == 8 else { throw .damaged(.fact(key)) }
     return bytes.reduce(0) { $0 << 8 | UInt64($1) }
   }
+}
+
+/// The points at which features take part in a term, a commit or a read.
+protocol SectorHooks: Sendable {
+  /// Reads the stored state for a new term. The result installs it, under the leader's lock.
+  func loadTerm(_ term: UInt64, from log: ClusterLog) throws(StoreError) -> () -> Void
+  /// Refuses a generation to which a process may not delegate a directory.
+  func validate(_ generation: Generation, for process: TreePath, in core: SectorCluster) throws(SectorError)
+  /// Refuses a commit that the core has accepted, if further rules forbid it.
+  func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError)
+  /// Waits until changes may enter the log; false if the term has ended. The caller must end the announcement.
+  func announce(_ changes: () -> [CachedDataChange], in term: UInt64) async -> (ChangeAnnouncement?, isSettled: Bool)
+  func end(_ announcement: ChangeAnnouncement)
+  /// The last check before a commit enters the log, under the leader's lock.
+  func refusal(of commit: Commit, removing files: [FileID], in log: ClusterLog) -> SectorError?
+  /// Prepares or refuses a new freeze state, under the leader's lock.
+  func prepare(for freeze: FreezeState, in log: ClusterLog) throws(SectorError)
+  /// Reads blocks from the store, and heals damaged ones if possible.
+  func readBlocks(inode: UInt64, level: UInt8, indexes: Range<UInt64>, version: UInt64?) async throws(StoreError)
+    -> BlockContents
 }

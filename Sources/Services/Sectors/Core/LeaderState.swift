@@ -15,7 +15,6 @@ final class LeaderState: Sendable {
     var records = RecordCache(byteCountMax: LeaderState.recordCacheByteCountMax)
     /// The next inode number to allocate.
     var nextInode: UInt64
-    var generations: GenerationAllocator
     /// The number of inodes, including commits in flight.
     var inodeCount: UInt64
     /// The number of the last commit, in the order of the log.
@@ -28,7 +27,6 @@ final class LeaderState: Sendable {
     var freeze = Freeze.open
     /// Generations taken back in this term, including commits in flight.
     var retired: Set<Generation> = []
-    var files: LocksAndOpenInodes
   }
 
   /// The values of the core that features may read under the lock.
@@ -50,19 +48,28 @@ final class LeaderState: Sendable {
     }
   }
 
-  /// The state of one feature, under the same lock as all the rest.
-  struct Part<State: Sendable>: Sendable {
-    fileprivate let whole: LeaderState
-    fileprivate let path: any WritableKeyPath<Contents, State> & Sendable
+  /// The state of one feature. Its own lock is taken only under the leader's lock, so it never waits.
+  final class Part<State: Sendable>: Sendable {
+    private let whole: LeaderState
+    private let state: Mutex<State>
+
+    init(_ state: State, of whole: LeaderState) {
+      self.whole = whole
+      self.state = Mutex(state)
+    }
 
     func withLock<Value: Sendable, Failure>(_ body: (inout State, View) throws(Failure) -> Value) throws(Failure)
       -> Value
     {
-      let path: WritableKeyPath<Contents, State> = self.path
-      return try self.whole.withLock { state throws(Failure) in
-        let view = View(state)
-        return try body(&state[keyPath: path], view)
+      try self.whole.withLock { whole throws(Failure) in
+        try self.whileLocked { state throws(Failure) in try body(&state, View(whole)) }
       }
+    }
+
+    /// Runs `body` for a caller that already holds the leader's lock.
+    func whileLocked<Value: Sendable, Failure>(_ body: (inout State) throws(Failure) -> Value) throws(Failure) -> Value
+    {
+      try self.state.withLock { state throws(Failure) in try body(&state) }
     }
 
     /// - Throws: `leadershipLost` if the state belongs to another term.
@@ -83,10 +90,6 @@ final class LeaderState: Sendable {
   private let contents: Mutex<Contents>
 
   init(_ contents: Contents) { self.contents = Mutex(contents) }
-
-  func part<State>(_ path: any WritableKeyPath<Contents, State> & Sendable) -> Part<State> {
-    Part(whole: self, path: path)
-  }
 
   func withLock<Value: Sendable, Failure>(_ body: (inout Contents) throws(Failure) -> Value) throws(Failure) -> Value {
     try self.contents.withLock { state throws(Failure) in try body(&state) }

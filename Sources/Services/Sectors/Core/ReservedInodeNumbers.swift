@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Replication
 internal import SectorStore
 internal import Synchronization
-internal import Trust
+package import Trust
 
 /// The inode numbers reserved for each principal to create inodes with, as the leader knows them in its term. The store
 /// also has a fact for each principal.
@@ -95,5 +96,40 @@ extension SectorCluster {
     try self.reservedNumbers.withLock { given throws(SectorError) in
       try self.log.translating(given.loadReservedRanges(of: principal, in: term, self.store))
     }.contains { $0.contains(inode.rawValue) }
+  }
+
+  /// Allocates inode numbers that are never reused. Durable on return.
+  package func allocateInodes(_ count: UInt32) async throws(SectorError) -> UInt64 {
+    try await self.allocateInodes(count, for: nil)
+  }
+
+  /// Allocates inode numbers, and reserves them if a principal will create the inodes itself.
+  ///
+  /// - Parameter principal: that principal; nil for filesystem services.
+  package func allocateInodes(_ count: UInt32, for principal: TreePath?) async throws(SectorError) -> UInt64 {
+    guard count > 0, count <= SectorLimits.inodeAllocationMax else { throw .invalid(field: "count") }
+    let term = try await self.requireLeadingTerm()
+    // Use a single lock, so that the numbers follow the order of the log.
+    // Check the term: in a later one, another leader may have allocated the same numbers.
+    let (first, pending) = try self.leaderState.withLock(in: term) { state throws(SectorError) in
+      let numbers: Range<UInt64> = state.nextInode..<state.nextInode + UInt64(count)
+      let next = Change.Fact(ClusterLog.nextInodeFactKey, number: numbers.upperBound)
+      let pending: PendingChange
+      if let principal {
+        do throws(StoreError) {
+          pending = try self.assignInodeNumbers(numbers, to: principal, in: term) { fact throws(StoreError) in
+            try self.replica.propose(Change(facts: [next, fact]), term: term)
+          }
+        } catch {
+          throw self.log.error(error)
+        }
+      } else {
+        pending = try self.log.propose(Change(facts: [next]), in: term)
+      }
+      state.nextInode = numbers.upperBound
+      return (numbers.lowerBound, pending)
+    }
+    try await self.log.waitUntilDurable(pending)
+    return first
   }
 }

@@ -23,7 +23,8 @@ extension SectorCluster {
     _ commits: [Commit], by committer: VerifiedCredential,
     answer: @escaping @Sendable (_ first: Int, [Result<CommitSuccess, SectorError>]) -> Void
   ) async {
-    let isDivided = Self.pipelinedBatchSizes.contains(commits.count) && self.state.withLock { $0.inFlight.isEmpty }
+    let isDivided =
+      Self.pipelinedBatchSizes.contains(commits.count) && self.leaderState.withLock { $0.inFlight.isEmpty }
     let headCount = isDivided ? commits.count / 2 : commits.count
     var refused: [FileID: Version] = [:]
     let head = await self.validateAndPropose(Array(commits.prefix(headCount)), by: committer, &refused)
@@ -43,7 +44,7 @@ extension SectorCluster {
     var proposals: Result<[ProposedCommit], SectorError>
     let commits: [Commit]
     var departed: [TreePath] = []
-    var announcement: LeaseTable.Announcement?
+    var announcement: ChangeAnnouncement?
     let span: RecordedSpan?
     var log: RecordedSpan?
   }
@@ -77,7 +78,7 @@ extension SectorCluster {
       do throws(SectorError) {
         let validated = try await self.validate(commit, by: committer, view, departed: &begun.departed)
         if case .accepted(let accepted) = validated {
-          try await self.quotas.checkQuotas(for: accepted.commit)
+          try await self.hooks.validate(accepted.commit, in: self)
           guard !commit.isBuilt(on: refused) else { throw Self.conflicting(commit) }
           view.add(accepted, number: number)
         }
@@ -93,7 +94,7 @@ extension SectorCluster {
         commit.noteRefusal(in: &refused)
       }
     }
-    begun.announcement = await self.recallLeases(for: &staged, in: term)
+    begun.announcement = await self.announceChanges(for: &staged, in: term)
     let proposals = self.signAndPropose(staged, of: commits, by: committer)
     for (commit, item) in zip(commits, proposals) {
       switch item {
@@ -116,7 +117,7 @@ extension SectorCluster {
     case .failure(let error): return Array(repeating: .failure(error), count: begun.commits.count)
     }
     let finished = await self.finish(proposals)
-    if let announcement = begun.announcement { self.leases.end(announcement) }
+    if let announcement = begun.announcement { self.hooks.end(announcement) }
     begun.log?.end()
     let outcomes = await self.confirmRefusals(finished)
     self.updateReadConfirmation(outcomes)
@@ -248,7 +249,7 @@ extension SectorCluster {
 
   /// The newest state of an inode, including commits in flight.
   func newestInode(_ file: FileID, _ view: ValidationContext) async throws(SectorError) -> NewestInode {
-    let unfinished = self.state.withLock { $0.inFlight[file.inode] } + view.batch[file.inode]
+    let unfinished = self.leaderState.withLock { $0.inFlight[file.inode] } + view.batch[file.inode]
     if let last = unfinished.last {
       view.pendingDependencies.add(last, of: file.inode)
       return NewestInode(record: last.record, unfinished: unfinished)
@@ -260,15 +261,15 @@ extension SectorCluster {
   /// leading first.
   ///
   /// - Returns: an announcement, which the caller must end when the commits have finished.
-  func recallLeases(
+  func announceChanges(
     for staged: inout [Result<AcceptedOrRepeated, SectorError>], in term: UInt64
-  ) async -> LeaseTable.Announcement? {
+  ) async -> ChangeAnnouncement? {
     func changes(_ staged: [Result<AcceptedOrRepeated, SectorError>]) -> [CachedDataChange] {
       staged.flatMap { result -> [CachedDataChange] in
         if case .success(.accepted(let accepted)) = result { accepted.cachedDataChanges } else { [] }
       }
     }
-    let (announcement, isSettled) = await self.leases.announce(changes(staged), in: term)
+    let (announcement, isSettled) = await self.hooks.announce({ changes(staged) }, in: term)
     if isSettled { return announcement }
     for index in staged.indices {
       if case .success(.accepted) = staged[index] { staged[index] = .failure(.leadershipLost) }

@@ -2,8 +2,10 @@
 
 internal import Foundation
 internal import Inodes
+package import Raft
+internal import Replication
 internal import SectorStore
-internal import Trust
+package import Trust
 
 extension SectorCluster {
   /// Checks a credential file, and returns the path of its principal.
@@ -178,10 +180,58 @@ extension SectorCluster {
   /// The credential in a file, including commits in flight.
   private func newestCredential(_ file: FileID) -> CredentialFile? {
     // Look at commits in flight first: a commit enters the index before it stops being in flight.
-    if let newest = self.state.withLock({ $0.inFlight[file.inode].last }) {
+    if let newest = self.leaderState.withLock({ $0.inFlight[file.inode].last }) {
       guard let record = newest.record, record.links.part.count > 0 else { return nil }
       return try? CredentialFile(bytes: record.credential)
     }
     return self.credentials.credential(in: file)
+  }
+
+  func loadCredentials() async throws(SectorError) {
+    let inodes: [UInt64]
+    do throws(StoreError) {
+      let store = self.store
+      inodes = try await store.runOnReaderThread { () throws(StoreError) in try store.inodes(flag: .credential) }
+      try MemberCredentialCopies.noteCredentialFacts(of: store, in: self.credentials)
+    } catch {
+      throw self.log.errorNamingDamage(error)
+    }
+    for inode in inodes {
+      let file = FileID(generation: self.generation, inode: InodeNumber(inode))
+      do throws(SectorError) {
+        let record = try await self.log.possiblyStaleRecord(file, translating: self.log.errorNamingDamage)
+        if let record { self.credentials.note(record, at: .zero) }
+      } catch {
+        // Skip a damaged credential: only its owner can no longer call.
+        guard case .dataLoss = error else { throw error }
+        self.credentials.noteDamage(of: file)
+      }
+    }
+    self.credentials.finishLoading()
+  }
+
+  /// Updates the index of credentials. Every member needs it to decide which principals may call.
+  func updateCredentialIndex(_ entries: [AppliedEntry]) {
+    for entry in entries {
+      for fact in entry.facts { MemberCredentialCopies.note(fact, at: entry.index, in: self.credentials) }
+      for change in entry.records {
+        switch change {
+        case .put(let stored):
+          guard stored.flags.contains(.credential), let record = try? InodeRecord(serialized: stored.bytes) else {
+            continue
+          }
+          self.credentials.note(record, at: entry.index)
+        case .remove(let inode):
+          self.credentials.noteRemoval(
+            of: FileID(generation: self.generation, inode: InodeNumber(inode)), at: entry.index)
+        }
+      }
+    }
+  }
+
+  /// Stores the path of a member's process. Durable on return.
+  package func setPath(_ path: TreePath, of member: MemberID) async throws(SectorError) {
+    try await self.requireLeadingTerm()
+    try await self.log.write([ClusterMembers.memberFact(member, path: path)], in: nil)
   }
 }

@@ -44,7 +44,7 @@ extension SectorCluster {
     if case .success = result {
       self.chains.noteStored(waiting.change.chains)
     }
-    self.state.withLock { self.removeCommitInFlight(waiting, result, &$0) }
+    self.leaderState.withLock { self.removeCommitInFlight(waiting, result, &$0) }
     switch result {
     case .success(let index):
       var acceptances = RunningDigest()
@@ -153,7 +153,7 @@ extension SectorCluster {
   /// After a conflict, the caller reads again. So wait until the conflicting change is durable and readable.
   private func waitForConflictingChange(_ error: SectorError) async -> SectorError {
     guard case .conflict(let file, let current) = error else { return error }
-    if let pending = self.state.withLock({ $0.inFlight[file.inode].last?.pending }) {
+    if let pending = self.leaderState.withLock({ $0.inFlight[file.inode].last?.pending }) {
       _ = try? await pending.waitUntilApplied()
     }
     guard let record = try? await self.log.possiblyStaleRecord(file) else { return .conflict(file, current: current) }

@@ -80,13 +80,9 @@ extension SectorCluster {
     guard self.generation != .root else { throw .invalid(field: "generation") }
     let term = try await self.requireLeadingTerm()
     // Commits and this change enter the log under the same lock, so their order is the same everywhere.
-    let pending = try self.state.withLock(in: term) { clusterState throws(SectorError) in
+    let pending = try self.leaderState.withLock(in: term) { clusterState throws(SectorError) in
       guard let new = clusterState.freeze.set(state, by: process) else { throw .invalid(field: "state") }
-      if clusterState.freeze.state != .retired {
-        clusterState.files.locks.acceptsLeaseRenewals = state != .retired
-        if state == .retired, clusterState.files.locks.hasLeases(at: self.monotonicNow()) { throw .busy }
-        if state == .retired, self.leases.hasLeases { throw .busy }
-      }
+      if clusterState.freeze.state != .retired { try self.hooks.prepare(for: state, in: self.log) }
       let pending = try self.log.propose(Change(facts: [new.fact]), in: term)
       clusterState.freeze = new
       return pending
@@ -94,7 +90,7 @@ extension SectorCluster {
     do throws(SectorError) { try await self.log.waitUntilDurable(pending) } catch {
       // The change has failed, so return to the stored state. A later term has already read it from the store.
       if let stored = try? Freeze(of: self.store) {
-        self.state.withLock { clusterState in if clusterState.term == term { clusterState.freeze = stored } }
+        self.leaderState.withLock { clusterState in if clusterState.term == term { clusterState.freeze = stored } }
       }
       throw error
     }
@@ -110,7 +106,7 @@ extension SectorCluster {
   /// Throws if a generation was taken back, by a stored commit or one in flight.
   func requireNotRetired(_ generation: Generation) throws(SectorError) {
     let isRetired = try self.log.fact(Self.retiredFact(generation).key) != nil
-    guard !isRetired, !self.state.withLock({ $0.retired.contains(generation) }) else {
+    guard !isRetired, !self.leaderState.withLock({ $0.retired.contains(generation) }) else {
       throw .generationUnknown(generation)
     }
   }

@@ -109,7 +109,7 @@ extension SectorCluster {
     var (change, proposedChange) = try self.makeChange(for: accepted, by: committer)
     let digests = proposedChange.recordBytes.map { Digest(Digest32(sha256: $0).bytes) }
     // Use a single lock, so that later commits see this one in the order of the log.
-    let result = self.state.withLock { state -> Result<(UInt64, PendingChange)?, SectorError> in
+    let result = self.leaderState.withLock { state -> Result<(UInt64, PendingChange)?, SectorError> in
       // Refuse a commit that was validated in an earlier term of this leader.
       guard state.term == accepted.term else { return .failure(.leadershipLost) }
       // The same operation was validated concurrently. Only one of the two may enter the log.
@@ -133,15 +133,8 @@ extension SectorCluster {
         if let refusal = self.credentialRefusal(of: file, at: path, in: commit) { return .failure(refusal) }
       }
       guard state.freeze.state == .open else { return .failure(.frozen(self.generation)) }
-      for lock in commit.requiredLocks {
-        if let newest = state.files.locks.newestTokenIfLost(lock, at: self.monotonicNow()) {
-          return .failure(.fenced(current: newest))
-        }
-      }
-      if commit.failsOnOpenRemovals {
-        let now = self.monotonicNow()
-        let open = accepted.removedFiles.filter { state.files.openInodes.isOpen($0.inode, at: now) }
-        if !open.isEmpty { return .failure(.inUse(Array(open.prefix(LockLimits.reportedOpenRemovalsMax)))) }
+      if let error = self.hooks.refusal(of: commit, removing: accepted.removedFiles, in: self.log) {
+        return .failure(error)
       }
       state.retired.formUnion(accepted.retired)
       if accepted.inodeCountChange != 0 {
@@ -171,7 +164,7 @@ extension SectorCluster {
     }
     guard let (number, pending) = try result.get() else {
       for operation in commit.operations {
-        if let pending = self.state.withLock({ $0.operations[operation.id] }) {
+        if let pending = self.leaderState.withLock({ $0.operations[operation.id] }) {
           return .inFlight(pending, operation.id)
         }
       }

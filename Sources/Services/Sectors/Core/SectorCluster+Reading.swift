@@ -4,6 +4,7 @@ package import Inodes
 package import Replication
 package import SectorStore
 internal import Support
+internal import Traces
 
 extension SectorCluster {
   /// Returns when this member has applied every commit that was answered before the call.
@@ -94,13 +95,51 @@ extension SectorCluster {
 
   package func removeWatcher() { self.replica.removeWatcher() }
 
-  /// Checks that this member leads.
-  ///
-  /// - Throws: `notLeader`.
-  package func requireLeadership() async throws(SectorError) { try await self.requireLeadingTerm() }
-
   /// While this value stays the same, so does everything derived from the stored state and from who leads.
   package typealias StateRevision = ReplicaDriver.StateRevision
 
   package var stateRevision: StateRevision { self.replica.stateRevision }
+
+  /// The newest durable records of several inodes, all as of the same moment.
+  package func records(_ files: [FileID]) async throws(SectorError) -> [InodeRecord?] {
+    try await self.waitUntilCurrent()
+    var records: [InodeRecord?] = []
+    for file in files { records.append(try await self.log.possiblyStaleRecord(file)) }
+    if files.count < 2 { return records }
+    // Versions only increase. So records that are equal in two consecutive reads were all current between these reads.
+    for _ in 0..<Self.consistentReadAttemptsMax {
+      var again: [InodeRecord?] = []
+      for file in files { again.append(try await self.log.possiblyStaleRecord(file)) }
+      if zip(records, again).allSatisfy({ $0?.version == $1?.version }) { return again }
+      records = again
+    }
+    throw .busy
+  }
+
+  private static let consistentReadAttemptsMax = 32
+
+  /// Reads consecutive sectors or tree nodes of a version. Heals damaged ones from other members if possible.
+  ///
+  /// - Throws: `versionGone` if the version is no longer kept; `dataLoss` if the data on disk is damaged and no other
+  ///   member has a good copy; `notServing` if a member cannot be asked, or the disk fails to store or return its copy.
+  package func read(
+    _ file: FileID, level: Int, indexes: Range<UInt64>, version: Version
+  ) async throws(SectorError) -> BlockContents {
+    try self.log.requireOwnGeneration(file)
+    let span = RecordedSpan.begin("read sectors")
+    defer { span?.end() }
+    do {
+      return try await self.hooks.readBlocks(
+        inode: file.inode.rawValue, level: UInt8(clamping: level), indexes: indexes, version: version.rawValue)
+    } catch {
+      throw self.log.error(error)
+    }
+  }
+
+  /// Keeps a version readable for as long as the returned pin exists. The version must still be kept; nil stands for
+  /// the newest one.
+  package func pin(_ file: FileID, version: Version?) throws(SectorError) -> Pin {
+    try self.log.requireOwnGeneration(file)
+    return try self.log.translating(self.store.pin(file.inode.rawValue, version: version?.rawValue))
+  }
 }

@@ -105,7 +105,7 @@ extension SectorCluster {
     }
     let removed = Set(removed.map(\.inode))
     if stored.contains(where: { !removed.contains(InodeNumber($0)) }) { return false }
-    return !self.state.withLock({ $0.inFlight.hasInodes(in: directory, without: removed) })
+    return !self.leaderState.withLock({ $0.inFlight.hasInodes(in: directory, without: removed) })
       && !view.batch.hasInodes(in: directory, without: removed)
   }
 
@@ -159,18 +159,5 @@ extension SectorCluster {
     try await self.requireLeadingTerm()
     guard let record = try await self.log.possiblyStaleRecord(file) else { return false }
     return try await self.hasAllNamesBelow(directory, record, ValidationContext(term: 0))
-  }
-
-  /// Reports open inodes for a filesystem service that may not speak for all inodes here, see ``mayLock(_:for:)``.
-  /// Ignores inodes outside its reach: they may have been removed, or have got a name elsewhere.
-  ///
-  /// - Throws: `permissionDenied` if the service may report none of them; `limitReached`.
-  package func keepOpen(
-    _ opened: [OpenInode], closed: [LockHolder], for service: VerifiedCredential
-  ) async throws(SectorError) {
-    var permitted: [OpenInode] = []
-    for open in opened where try await self.mayLock(open.fileID, for: service) { permitted.append(open) }
-    guard opened.isEmpty || !permitted.isEmpty else { throw .permissionDenied }
-    try await self.openFiles.keepOpen(permitted, closed: closed)
   }
 }

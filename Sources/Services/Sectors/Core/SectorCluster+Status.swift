@@ -49,7 +49,7 @@ extension SectorCluster {
   /// applied ones.
   private var inodeCounts: (nextInode: UInt64, inodes: UInt64) {
     let term = self.replica.readyLeadingTerm
-    let led = self.state.withLock { $0.term == term ? ($0.nextInode, $0.inodeCount) : nil }
+    let led = self.leaderState.withLock { $0.term == term ? ($0.nextInode, $0.inodeCount) : nil }
     return led ?? (try? ClusterLog.inodeCounts(self.store)) ?? (1, 0)
   }
 }

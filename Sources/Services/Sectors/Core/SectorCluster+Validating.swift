@@ -173,7 +173,7 @@ extension SectorCluster {
       }
       if let number = view.operations[operation.id] { return .same(as: number, operation.id) }
       // Look at commits in flight before the store: a result enters the store before its commit stops being in flight.
-      let pending = self.state.withLock { $0.operations[operation.id] }
+      let pending = self.leaderState.withLock { $0.operations[operation.id] }
       // A filesystem service completes operations for its callers, in sessions that it has checked.
       let owner = role == .filesystem ? nil : SessionOwner(committer.path)
       if let result = try await self.operationResult(of: operation.id, in: session, ownedBy: owner) {
@@ -279,7 +279,7 @@ extension SectorCluster {
     let changed = try policy.validatedChanges(from: old.record, to: record)
     try policy.authorize(changed, from: old.record, to: record)
     if let generation = CommitPolicy.delegatedGeneration(from: old.record, to: record) {
-      try self.generations.requireAllocated(generation, for: committer.path)
+      try self.hooks.validate(generation, for: committer.path, in: self)
       try self.requireNotRetired(generation)
       let ground = try await self.requireSectorHost(committer.path, in: record.fileID, view)
       accepted.requiredVersions[ground.file] = ground.version
@@ -313,7 +313,7 @@ extension SectorCluster {
   private func requireAllocatedInodeNumber(
     ofNew file: FileID, by committer: Committer, _ policy: CommitPolicy, _ view: ValidationContext
   ) throws(SectorError) {
-    guard file.inode.rawValue < self.state.withLock({ $0.nextInode }) else {
+    guard file.inode.rawValue < self.leaderState.withLock({ $0.nextInode }) else {
       throw .invalidRecord(file, .malformed("file_id"))
     }
     // The superblock has the same number in every generation, so its number is not allocated.
@@ -394,7 +394,7 @@ extension SectorCluster {
     }
     do {
       // If commits in flight have become durable meanwhile, the newest stored node is theirs.
-      let range = try await self.healing.readHealing(
+      let range = try await self.hooks.readBlocks(
         inode: file.inode.rawValue, level: UInt8(clamping: key.level), indexes: key.index..<key.index + 1,
         version: old.unfinished.isEmpty ? old.record?.version.rawValue : nil)
       return range[key.index].map(Array.init)

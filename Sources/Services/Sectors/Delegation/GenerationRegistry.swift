@@ -7,13 +7,8 @@ package import Trust
 
 /// Allocates generations, in the root directory's cluster.
 package struct GenerationRegistry: Sendable {
-  private let log: ClusterLog
-  private let state: LeaderState.Part<GenerationAllocator>
-
-  init(log: ClusterLog, state: LeaderState.Part<GenerationAllocator>) {
-    self.log = log
-    self.state = state
-  }
+  let log: ClusterLog
+  let state: LeaderState.Part<GenerationAllocator>
 
   /// Allocates a generation for a process. Returns the same one for the same claim. Durable on return. Call this only
   /// for processes with the sector service, see ``CallerRoles/hostsSectorsAnywhere(_:)``.

@@ -214,7 +214,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       guard let opening = LockHolder(bytes: bytes) else { throw .invalid(field: "closed") }
       return opening
     }
-    try await self.cluster.keepOpen(opened, closed: closed, for: caller)
+    try await self.cluster.openFiles.keepOpen(opened, closed: closed, for: caller, in: self.cluster)
   }
 
   package func allocateInodes(

@@ -180,14 +180,14 @@ package final class LeaseKeeper: Sendable {
   /// - Returns: the announcement, which the caller must end; and false if the term has ended instead.
   func announce(
     _ changes: @autoclosure () -> [CachedDataChange], in term: UInt64
-  ) async -> (LeaseTable.Announcement?, isSettled: Bool) {
+  ) async -> (ChangeAnnouncement?, isSettled: Bool) {
     let announced = self.update { $0.term == term ? $0.announce(changes(), at: self.now()) : nil }
     guard let (announcement, awaited) = announced else { return (nil, false) }
     if awaited.isEmpty { return (announcement, true) }
     return (announcement, await self.waitUntilSettled(awaited, in: term))
   }
 
-  func end(_ announcement: LeaseTable.Announcement) {
+  func end(_ announcement: ChangeAnnouncement) {
     self.state.withLock { $0.table.end(announcement, at: self.now()) }
   }
 

@@ -3,22 +3,15 @@
 internal import Inodes
 
 extension LeaseTable {
-  /// Changes that were announced. End them with ``LeaseTable/end(_:at:)`` once they were applied, or have failed.
-  struct Announcement: Sendable {
-    let term: UInt64
-    /// Nil if there was no holder, so that the changes were only counted.
-    fileprivate let recorded: [CachedDataChange]?
-  }
-
   /// Recalls the data that commits will change, and grants no lease for it until they have ended.
   ///
   /// - Returns: also the recalls that must be settled before the commits enter the log.
   mutating func announce(
     _ changes: @autoclosure () -> [CachedDataChange], at now: Instant
-  ) -> (Announcement, awaited: Set<UInt64>) {
+  ) -> (ChangeAnnouncement, awaited: Set<UInt64>) {
     if self.holders.isEmpty {
       self.unrecordedChangeCount += 1
-      return (Announcement(term: self.term, recorded: nil), [])
+      return (ChangeAnnouncement(term: self.term, recorded: nil), [])
     }
     let changes = changes()
     var awaited: Set<UInt64> = []
@@ -39,10 +32,10 @@ extension LeaseTable {
         if let number = self.recallOfUnknownData(affectedBy: change, id) { awaited.insert(number) }
       }
     }
-    return (Announcement(term: self.term, recorded: changes), awaited)
+    return (ChangeAnnouncement(term: self.term, recorded: changes), awaited)
   }
 
-  mutating func end(_ announcement: Announcement, at now: Instant) {
+  mutating func end(_ announcement: ChangeAnnouncement, at now: Instant) {
     guard announcement.term == self.term else { return }
     guard let changes = announcement.recorded else {
       self.unrecordedChangeCount -= 1

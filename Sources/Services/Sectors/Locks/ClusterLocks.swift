@@ -8,15 +8,10 @@ internal import Trust
 /// name a lock. The cluster stores them, so two filesystem services never get conflicting locks. Commits and changes of
 /// locks are ordered by the log, so a commit cannot take effect after its lock was lost.
 package struct ClusterLocks: Sendable {
-  private let log: ClusterLog
-  private let roles: CallerRoles
-  private let state: LeaderState.Part<LocksAndOpenInodes>
-
-  init(log: ClusterLog, roles: CallerRoles, state: LeaderState.Part<LocksAndOpenInodes>) {
-    self.log = log
-    self.roles = roles
-    self.state = state
-  }
+  let log: ClusterLog
+  let roles: CallerRoles
+  let state: LeaderState.Part<LeaderLockTable>
+  let openInodes: LeaderState.Part<OpenInodes>
 
   /// Grants or releases a lock on a range of a file. The change is durable on return. Retries are safe.
   ///
@@ -41,7 +36,7 @@ package struct ClusterLocks: Sendable {
         state, leader throws(SectorError) -> (UInt64, PendingChange?) in
         if request.kind != nil, leader.isFrozen { throw .frozen(self.log.generation) }
         let now = self.log.monotonicNow()
-        switch state.locks.decideRequest(request, file, mayUseReserve: mayUseReserve, at: now) {
+        switch state.decideRequest(request, file, mayUseReserve: mayUseReserve, at: now) {
         case .refused(let error): throw error
         case .unchanged(let token): return (token, nil)
         case .change(let decided):
@@ -50,7 +45,7 @@ package struct ClusterLocks: Sendable {
             change.facts.append(Change.Fact(FencingTokens.factKey, number: decided.token))
           }
           let pending = try self.log.propose(change, in: term)
-          state.locks.applyProposed(decided, at: now)
+          state.applyProposed(decided, at: now)
           return (decided.token, pending)
         }
       }
@@ -79,7 +74,7 @@ package struct ClusterLocks: Sendable {
     let term = try await self.log.requireLeadingTerm()
     let found = self.state.withLock { state, leader -> Result<ConflictingLock?, SectorError> in
       guard leader.term == term else { return .failure(.leadershipLost) }
-      return .success(state.locks.conflictingLock(against: request, on: file.inode, at: self.log.monotonicNow()))
+      return .success(state.conflictingLock(against: request, on: file.inode, at: self.log.monotonicNow()))
     }
     try await self.log.waitUntilCurrent()
     return try found.get()
@@ -91,7 +86,7 @@ package struct ClusterLocks: Sendable {
   package func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder] {
     let term = try await self.log.requireLeadingTerm()
     let lost = try self.state.withLock(in: term) { state, _ in
-      state.locks.renewLeasesReturningLost(holders, at: self.log.monotonicNow())
+      state.renewLeasesReturningLost(holders, at: self.log.monotonicNow())
     }
     // Confirms that this member still led when it renewed the leases. The next leader starts all leases again, so none
     // ends early.
@@ -109,16 +104,16 @@ package struct ClusterLocks: Sendable {
     let term = try await self.log.requireLeadingTerm()
     let result = try self.state.withLock { state, leader throws(SectorError) -> PendingChange? in
       let now = self.log.monotonicNow()
-      state.locks.removeExpiredWaiters(at: now)
-      state.openInodes.removeExpired(at: now)
-      let ended = state.locks.filesWithExpiredLeases(at: now)
-      let isUnmarked = state.openInodes.isAnyOpenMarkObsolete(at: now)
+      state.removeExpiredWaiters(at: now)
+      self.openInodes.whileLocked { $0.removeExpired(at: now) }
+      let ended = state.filesWithExpiredLeases(at: now)
+      let isUnmarked = self.openInodes.whileLocked { $0.isAnyOpenMarkObsolete(at: now) }
       guard leader.term == term, !ended.isEmpty || isUnmarked else { return nil }
       var change = Change(facts: ended.map { Self.fact($0.locks, of: $0.inode) })
       if isUnmarked { change.facts.append(OpenFileRegistry.openInodesFact(false)) }
       let pending = try self.log.propose(change, in: term)
-      state.locks.removeExpired(ended)
-      if isUnmarked { state.openInodes.anyOpenMark = nil }
+      state.removeExpired(ended)
+      if isUnmarked { self.openInodes.whileLocked { $0.anyOpenMark = nil } }
       return pending
     }
     if let result { try await self.log.waitUntilDurable(result) }
@@ -132,7 +127,7 @@ package struct ClusterLocks: Sendable {
       // The change has failed, so return to the stored locks. A later term has already read them from the store.
       self.state.withLock { state, leader in
         guard leader.term == term, let locks = try? Self.locks(of: inode, in: self.log.store) else { return }
-        state.locks.revert(locks, of: inode, at: self.log.monotonicNow())
+        state.revert(locks, of: inode, at: self.log.monotonicNow())
       }
       throw error
     }
@@ -179,10 +174,4 @@ package struct SuccessfulLockChange: Hashable, Sendable {
     self.lease = lease
     self.tookOver = tookOver
   }
-}
-
-/// The locks and open inodes of a term, including changes in flight. They expire together.
-struct LocksAndOpenInodes: Sendable {
-  var locks: LeaderLockTable
-  var openInodes: OpenInodes
 }

@@ -2,17 +2,12 @@
 
 package import Inodes
 internal import SectorStore
-internal import Trust
+package import Trust
 
 /// Records which files clients have open, so that they are not removed.
 package struct OpenFileRegistry: Sendable {
-  private let log: ClusterLog
-  private let state: LeaderState.Part<OpenInodes>
-
-  init(log: ClusterLog, state: LeaderState.Part<OpenInodes>) {
-    self.log = log
-    self.state = state
-  }
+  let log: ClusterLog
+  let state: LeaderState.Part<OpenInodes>
 
   /// Whether this member has just begun to lead, and treats all files as open. Deleting a file frees no space then.
   package var assumesAllFilesOpen: Bool {
@@ -77,6 +72,19 @@ package struct OpenFileRegistry: Sendable {
     // again.
     ReadConfirmation.requireNewConfirmation()
     try await self.log.waitUntilCurrent()
+  }
+
+  /// Reports open inodes for a filesystem service that may not speak for all inodes here.
+  /// Ignores inodes outside its reach: they may have been removed, or have got a name elsewhere.
+  ///
+  /// - Throws: `permissionDenied` if the service may report none of them; `limitReached`.
+  package func keepOpen(
+    _ opened: [OpenInode], closed: [LockHolder], for service: VerifiedCredential, in core: SectorCluster
+  ) async throws(SectorError) {
+    var permitted: [OpenInode] = []
+    for open in opened where try await core.mayLock(open.fileID, for: service) { permitted.append(open) }
+    guard opened.isEmpty || !permitted.isEmpty else { throw .permissionDenied }
+    try await self.keepOpen(permitted, closed: closed)
   }
 
   /// Changes that must finish before the inodes count as open.

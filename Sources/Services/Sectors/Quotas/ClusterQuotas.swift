@@ -218,49 +218,6 @@ extension QuotaError: StatusConvertible {
   }
 }
 
-/// The limit on space that a refused change would have exceeded.
-package struct ExceededQuota: Hashable, Sendable {
-  /// The path of the limited owner, or the path that the limited directory had when the limit was set.
-  package let path: String
-  /// The limited directory; nil if the limit is for an owner, or for the whole cluster.
-  package let directory: FileID?
-  /// Whether the limit is for an owner. Otherwise, it is for a directory.
-  package let isForOwner: Bool
-  /// In bytes.
-  package let limit: UInt64
-  /// Bytes that the change would have added.
-  package let growth: UInt64
-
-  package init(path: String, directory: FileID?, isForOwner: Bool, limit: UInt64, growth: UInt64) {
-    self.path = path
-    self.directory = directory
-    self.isForOwner = isForOwner
-    self.limit = limit
-    self.growth = growth
-  }
-
-  init(_ quota: Quota, growth: UInt64, generation: Generation) {
-    var directory: FileID?
-    if case .directory(let inode) = quota.scope {
-      directory = FileID(generation: generation, inode: InodeNumber(inode))
-    }
-    self.init(
-      path: String(decoding: quota.path, as: UTF8.self), directory: directory, isForOwner: quota.isForOwner,
-      limit: quota.limit, growth: growth)
-  }
-
-  /// The scope of the limit, in the cluster that has refused the change.
-  package var scope: QuotaScope {
-    if let directory { return .directory(directory.inode.rawValue) }
-    return self.isForOwner ? .owner(Array(self.path.utf8)) : .store
-  }
-}
-
-extension Quota {
-  /// Whether the limit is for an owner. Otherwise, it is for a directory.
-  package var isForOwner: Bool { if case .owner = self.scope { true } else { false } }
-}
-
 extension InodeRecord {
   /// The bytes with which the inode counts towards limits on space.
   package var countedByteCount: UInt64 { CountedInode(self).usage.byteCount }

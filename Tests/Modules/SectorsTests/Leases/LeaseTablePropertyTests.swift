@@ -55,7 +55,7 @@ private struct LeaseModel {
 
   struct Commit {
     let change: CachedDataChange
-    let announcement: LeaseTable.Announcement
+    let announcement: ChangeAnnouncement
     var awaited: Set<UInt64>
     var isApplied = false
   }

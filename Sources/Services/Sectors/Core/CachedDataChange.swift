@@ -83,3 +83,10 @@ struct CachedDataChange: Hashable, Sendable {
     return changes
   }
 }
+
+/// Changes that were announced. End them with ``SectorHooks/end(_:)`` once they were applied, or have failed.
+struct ChangeAnnouncement: Sendable {
+  let term: UInt64
+  /// Nil if there was no holder, so that the changes were only counted.
+  let recorded: [CachedDataChange]?
+}

@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Foundation
 package import Inodes
 package import Raft
 package import Replication
 package import SectorStore
 internal import Synchronization
-internal import Traces
 package import Trust
 
 /// The sector cluster of one generation, as seen by one of its members. Accepts commits and serves reads.
@@ -53,7 +51,8 @@ package final class SectorCluster: Sendable {
   let member: SigningMember
   let memberChainDigest: Digest32
   let chains: CertificateChainCache
-  let state: LeaderState
+  let leaderState: LeaderState
+  let hooks: any SectorHooks
   let log: ClusterLog
   let now: @Sendable () -> Int64
   /// A clock that never goes back, for leases.
@@ -77,7 +76,7 @@ package final class SectorCluster: Sendable {
   /// The inode numbers reserved for principals.
   let reservedNumbers = Mutex(ReservedInodeNumbers())
   /// Bytes of sealed sectors and tree nodes sent to callers.
-  let sealedBytesSent = Atomic<UInt64>(0)
+  private let sealedBytesSent = Atomic<UInt64>(0)
   package var sealedByteCountSent: UInt64 { self.sealedBytesSent.load(ordering: .relaxed) }
   func noteSent(sealed byteCount: Int) { self.sealedBytesSent.add(UInt64(byteCount), ordering: .relaxed) }
   /// Yields an element when the leader or the membership has changed, or another member needs a snapshot. For a single
@@ -138,27 +137,29 @@ package final class SectorCluster: Sendable {
     self.changeFeed = ChangeFeed(
       incarnation: self.incarnation.number.rawValue, after: store.status().appliedIndex.rawValue)
     self.leases = LeaseKeeper(self.replica, generation: generation, now: uptime)
-    self.state = LeaderState(
-      .init(
-        nextInode: counts.nextInode, generations: GenerationAllocator(next: nextGeneration), inodeCount: counts.inodes,
-        files: LocksAndOpenInodes(locks: LeaderLockTable(at: uptime()), openInodes: OpenInodes())))
+    self.healing = ReadHealing(store: store)
+    let state = LeaderState(.init(nextInode: counts.nextInode, inodeCount: counts.inodes))
+    let features = SectorFeatureState(
+      locks: .init(LeaderLockTable(at: uptime()), of: state), openInodes: .init(OpenInodes(), of: state),
+      generations: .init(GenerationAllocator(next: nextGeneration), of: state), leases: self.leases,
+      healing: self.healing)
+    (self.leaderState, self.hooks) = (state, features)
     self.members = ClusterMembers(store: store, replica: self.replica, home: self.home, credentials: self.credentials)
     let log = ClusterLog(
-      store: store, replica: self.replica, home: self.home, members: self.members, leases: self.leases,
-      state: self.state, now: now, monotonicNow: uptime)
+      store: store, replica: self.replica, home: self.home, members: self.members, hooks: features, state: state,
+      now: now, monotonicNow: uptime)
     self.log = log
     self.roles = CallerRoles(
       log: log, credentials: self.credentials, remotePrincipals: remotePrincipals, ownCredential: member.credential)
     self.credentialRemovals = CredentialRemovals(log: log, credentials: self.credentials)
     self.credentialCopies = MemberCredentialCopies(log: log)
-    self.locks = ClusterLocks(log: log, roles: self.roles, state: self.state.part(\.files))
-    self.openFiles = OpenFileRegistry(log: log, state: self.state.part(\.files.openInodes))
-    self.generations = GenerationRegistry(log: log, state: self.state.part(\.generations))
+    self.locks = ClusterLocks(log: log, roles: self.roles, state: features.locks, openInodes: features.openInodes)
+    self.openFiles = OpenFileRegistry(log: log, state: features.openInodes)
+    self.generations = GenerationRegistry(log: log, state: features.generations)
     self.formatLevels = FormatLevels(log: log)
     self.leaseStreams = LeaseStreams(log: log, leases: self.leases, formatLevels: self.formatLevels)
     self.quotas = ClusterQuotas(log: log, roles: self.roles, formatLevels: self.formatLevels)
     self.tasks = StoredTasks(log: log)
-    self.healing = ReadHealing(store: store)
     self.storeReleases = DamagedStoreReleases(log: log)
     self.chains.add(member.credential, digest: self.memberChainDigest)
     let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -228,199 +229,66 @@ package final class SectorCluster: Sendable {
       throw error as? StoreError ?? .failed("\(error)")
     }
   }
+}
 
-  private func loadCredentials() async throws(SectorError) {
-    let inodes: [UInt64]
-    do throws(StoreError) {
-      let store = self.store
-      inodes = try await store.runOnReaderThread { () throws(StoreError) in try store.inodes(flag: .credential) }
-      try MemberCredentialCopies.noteCredentialFacts(of: store, in: self.credentials)
-    } catch {
-      throw self.log.errorNamingDamage(error)
-    }
-    for inode in inodes {
-      let file = FileID(generation: self.generation, inode: InodeNumber(inode))
-      do throws(SectorError) {
-        let record = try await self.log.possiblyStaleRecord(file, translating: self.log.errorNamingDamage)
-        if let record { self.credentials.note(record, at: .zero) }
-      } catch {
-        // Skip a damaged credential: only its owner can no longer call.
-        guard case .dataLoss = error else { throw error }
-        self.credentials.noteDamage(of: file)
-      }
-    }
-    self.credentials.finishLoading()
-  }
+/// The features' state in memory. It does not refer to the core, so the core can keep it as its hooks without a cycle.
+private struct SectorFeatureState: SectorHooks {
+  let locks: LeaderState.Part<LeaderLockTable>
+  let openInodes: LeaderState.Part<OpenInodes>
+  let generations: LeaderState.Part<GenerationAllocator>
+  let leases: LeaseKeeper
+  let healing: ReadHealing
 
-  /// Updates the index of credentials. Every member needs it to decide which principals may call.
-  private func updateCredentialIndex(_ entries: [AppliedEntry]) {
-    for entry in entries {
-      for fact in entry.facts { MemberCredentialCopies.note(fact, at: entry.index, in: self.credentials) }
-      for change in entry.records {
-        switch change {
-        case .put(let stored):
-          guard stored.flags.contains(.credential), let record = try? InodeRecord(serialized: stored.bytes) else {
-            continue
-          }
-          self.credentials.note(record, at: entry.index)
-        case .remove(let inode):
-          self.credentials.noteRemoval(
-            of: FileID(generation: self.generation, inode: InodeNumber(inode)), at: entry.index)
-        }
-      }
+  func loadTerm(_ term: UInt64, from log: ClusterLog) throws(StoreError) -> () -> Void {
+    let nextGeneration = try GenerationRegistry.nextGeneration(log.store)
+    let storedLocks = try ClusterLocks.locks(in: log.store)
+    let locks = LeaderLockTable(
+      storedLocks, term: term, lastToken: try log.store.storedNumber(FencingTokens.factKey), at: log.monotonicNow())
+    let openInodes = OpenInodes(isMarked: try OpenFileRegistry.hasOpenInodesMark(in: log.store), at: log.monotonicNow())
+    let leaseSummaries = try LeaseSummary.all(in: log.store)
+    return {
+      self.generations.whileLocked { $0 = GenerationAllocator(next: nextGeneration) }
+      self.locks.whileLocked { $0 = locks }
+      self.openInodes.whileLocked { $0 = openInodes }
+      self.leases.begin(term: term, inheriting: leaseSummaries)
     }
   }
 
-  /// The newest durable records of several inodes, all as of the same moment.
-  package func records(_ files: [FileID]) async throws(SectorError) -> [InodeRecord?] {
-    try await self.waitUntilCurrent()
-    var records: [InodeRecord?] = []
-    for file in files { records.append(try await self.log.possiblyStaleRecord(file)) }
-    if files.count < 2 { return records }
-    // Versions only increase. So records that are equal in two consecutive reads were all current between these reads.
-    for _ in 0..<Self.consistentReadAttemptsMax {
-      var again: [InodeRecord?] = []
-      for file in files { again.append(try await self.log.possiblyStaleRecord(file)) }
-      if zip(records, again).allSatisfy({ $0?.version == $1?.version }) { return again }
-      records = again
+  func validate(_ generation: Generation, for process: TreePath, in core: SectorCluster) throws(SectorError) {
+    try core.generations.requireAllocated(generation, for: process)
+  }
+
+  func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError) {
+    try await core.quotas.checkQuotas(for: commit)
+  }
+
+  func announce(_ changes: () -> [CachedDataChange], in term: UInt64) async -> (ChangeAnnouncement?, isSettled: Bool) {
+    await self.leases.announce(changes(), in: term)
+  }
+
+  func end(_ announcement: ChangeAnnouncement) { self.leases.end(announcement) }
+
+  func refusal(of commit: Commit, removing files: [FileID], in log: ClusterLog) -> SectorError? {
+    for lock in commit.requiredLocks {
+      let newest = self.locks.whileLocked { $0.newestTokenIfLost(lock, at: log.monotonicNow()) }
+      if let newest { return .fenced(current: newest) }
     }
-    throw .busy
+    guard commit.failsOnOpenRemovals, !files.isEmpty else { return nil }
+    let now = log.monotonicNow()
+    let open = self.openInodes.whileLocked { inodes in files.filter { inodes.isOpen($0.inode, at: now) } }
+    return open.isEmpty ? nil : .inUse(Array(open.prefix(LockLimits.reportedOpenRemovalsMax)))
   }
 
-  private static let consistentReadAttemptsMax = 32
-
-  // MARK: Signatures
-
-  /// The certificate chain of a signer; nil if the digest is unknown.
-  package func chain(_ digest: Digest32) async throws(SectorError) -> CertificateChain? {
-    if let known = self.chains.chain(digest) { return known }
-    guard let key = Digest(digest.bytes) else { return nil }
-    let stored = try await self.log.readFromDisk { store throws(StoreError) in try store.certificate(key) }
-    guard let stored else { return nil }
-    guard Digest32(sha256: stored) == digest, let chain = try? CertificateChain(bytes: stored),
-      self.chains.addStoredIfTrusted(chain, digest: digest)
-    else { throw .dataLoss(nil, place: .store("certificate")) }
-    return chain
+  func prepare(for freeze: FreezeState, in log: ClusterLog) throws(SectorError) {
+    self.locks.whileLocked { $0.acceptsLeaseRenewals = freeze != .retired }
+    guard freeze == .retired else { return }
+    if self.locks.whileLocked({ $0.hasLeases(at: log.monotonicNow()) }) || self.leases.hasLeases { throw .busy }
   }
 
-  /// Returns the key that verifies a signer's stored signatures, even if its certificate has expired; nil if the signer
-  /// is unknown.
-  ///
-  /// - Parameter digest: the digest of the signer's certificate chain.
-  private func keyOfSignerChain(_ digest: Digest32) async throws(SectorError) -> VerifyingKey? {
-    if let key = self.chains.key(digest) { return key }
-    guard let chain = try await self.chain(digest) else { return nil }
-    // The cache may have been emptied since, because it was full. A missing key would count as damage of the record.
-    return self.chains.key(digest) ?? (try? self.verifier.verifyAsOfIssue(chain))?.verifyingKey
-  }
-
-  /// Verifies the acceptance and the signatures of a stored record. Results are cached, so repeated calls cost almost
-  /// nothing.
-  ///
-  /// - Throws: `dataLoss` if a signature does not match.
-  package func verify(_ record: InodeRecord) async throws(SectorError) {
-    guard let acceptance = record.acceptance, let key = try await self.keyOfSignerChain(acceptance.signerChainDigest),
-      acceptance.signature.isValid(
-        digest: record.acceptanceDigest, purpose: .acceptance, key: key, cache: self.signatures)
-    else { throw .dataLoss(record.fileID, place: .record) }
-    try await self.verifyPart(record.content, of: record)
-    try await self.verifyPart(record.attributes, of: record)
-    try await self.verifyPart(record.links, of: record)
-  }
-
-  private func verifyPart<Part>(_ part: Signed<Part>, of record: InodeRecord) async throws(SectorError) {
-    guard let key = try await self.keyOfSignerChain(part.signerChainDigest),
-      part.signature.isValid(digest: part.digest, purpose: Part.purpose, key: key, cache: self.signatures)
-    else { throw .dataLoss(record.fileID, place: .record) }
-  }
-
-  /// Signs all digests with one signature, and caches it as verified.
-  func sign(_ digests: [Digest32], purpose: SigningPurpose) throws(SectorError) -> [BatchSignature] {
-    do { return try self.member.key.sign(digests, purpose: purpose, cache: self.signatures) } catch {
-      throw .internalFault("signing")
-    }
-  }
-
-  /// Signs all receipts with one signature.
-  package func sign(_ receipts: [CommitReceipt]) throws(SectorError) -> [BatchSignature] {
-    try self.sign(receipts.map(\.digest), purpose: .receipt)
-  }
-
-  /// The digest of this member's certificate chain. This member signs acceptances and receipts.
-  package var signer: Digest32 { self.memberChainDigest }
-
-  package var memberPath: TreePath { self.member.credential.path }
-
-  var date: Date { Date(timeIntervalSince1970: Double(self.now()) / 1e9) }
-
-  // MARK: Sectors
-
-  /// Reads consecutive sectors or tree nodes of a version. Heals damaged ones from other members if possible.
-  ///
-  /// - Throws: `versionGone` if the version is no longer kept; `dataLoss` if the data on disk is damaged and no other
-  ///   member has a good copy; `notServing` if a member cannot be asked, or the disk fails to store or return its copy.
-  package func read(
-    _ file: FileID, level: Int, indexes: Range<UInt64>, version: Version
-  ) async throws(SectorError) -> BlockContents {
-    try self.log.requireOwnGeneration(file)
-    let span = RecordedSpan.begin("read sectors")
-    defer { span?.end() }
-    do {
-      return try await self.healing.readHealing(
-        inode: file.inode.rawValue, level: UInt8(clamping: level), indexes: indexes, version: version.rawValue)
-    } catch {
-      throw self.log.error(error)
-    }
-  }
-
-  /// Keeps a version readable for as long as the returned pin exists. The version must still be kept; nil stands for
-  /// the newest one.
-  package func pin(_ file: FileID, version: Version?) throws(SectorError) -> Pin {
-    try self.log.requireOwnGeneration(file)
-    return try self.log.translating(self.store.pin(file.inode.rawValue, version: version?.rawValue))
-  }
-
-  // MARK: Inode numbers
-
-  /// Allocates inode numbers that are never reused. Durable on return.
-  package func allocateInodes(_ count: UInt32) async throws(SectorError) -> UInt64 {
-    try await self.allocateInodes(count, for: nil)
-  }
-
-  /// Allocates inode numbers, and reserves them if a principal will create the inodes itself.
-  ///
-  /// - Parameter principal: that principal; nil for filesystem services.
-  package func allocateInodes(_ count: UInt32, for principal: TreePath?) async throws(SectorError) -> UInt64 {
-    guard count > 0, count <= SectorLimits.inodeAllocationMax else { throw .invalid(field: "count") }
-    let term = try await self.requireLeadingTerm()
-    // Use a single lock, so that the numbers follow the order of the log.
-    // Check the term: in a later one, another leader may have allocated the same numbers.
-    let (first, pending) = try self.state.withLock(in: term) { state throws(SectorError) in
-      let numbers: Range<UInt64> = state.nextInode..<state.nextInode + UInt64(count)
-      let next = Change.Fact(ClusterLog.nextInodeFactKey, number: numbers.upperBound)
-      let pending: PendingChange
-      if let principal {
-        do throws(StoreError) {
-          pending = try self.assignInodeNumbers(numbers, to: principal, in: term) { fact throws(StoreError) in
-            try self.replica.propose(Change(facts: [next, fact]), term: term)
-          }
-        } catch {
-          throw self.log.error(error)
-        }
-      } else {
-        pending = try self.log.propose(Change(facts: [next]), in: term)
-      }
-      state.nextInode = numbers.upperBound
-      return (numbers.lowerBound, pending)
-    }
-    try await self.log.waitUntilDurable(pending)
-    return first
-  }
-
-  /// Stores the path of a member's process. Durable on return.
-  package func setPath(_ path: TreePath, of member: MemberID) async throws(SectorError) {
-    try await self.requireLeadingTerm()
-    try await self.log.write([ClusterMembers.memberFact(member, path: path)], in: nil)
+  func readBlocks(inode: UInt64, level: UInt8, indexes: Range<UInt64>, version: UInt64?) async throws(StoreError)
+    -> BlockContents
+  {
+    try await self.healing.readHealing(inode: inode, level: level, indexes: indexes, version: version)
   }
 }
 
