@@ -49,7 +49,8 @@ package final class SectorCluster: Sendable {
   package let signatures: SignatureCache
   package let verifier: ChainVerifier
   let member: SigningMember
-  let memberChainDigest: Digest32
+  /// The digest of this member's certificate chain. This member signs acceptances and receipts.
+  package let signer: Digest32
   let chains: CertificateChainCache
   let leaderState: LeaderState
   let hooks: any SectorHooks
@@ -112,7 +113,7 @@ package final class SectorCluster: Sendable {
     self.generation = generation
     self.sectorSize = sectorSize
     self.member = member
-    self.memberChainDigest = member.credential.chainDigest
+    self.signer = member.credential.chainDigest
     self.verifier = verifier
     self.signatures = signatures
     self.now = now
@@ -161,7 +162,7 @@ package final class SectorCluster: Sendable {
     self.quotas = ClusterQuotas(log: log, roles: self.roles, formatLevels: self.formatLevels)
     self.tasks = StoredTasks(log: log)
     self.storeReleases = DamagedStoreReleases(log: log)
-    self.chains.add(member.credential, digest: self.memberChainDigest)
+    self.chains.add(member.credential, digest: self.signer)
     let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     self.clusterChanges = changes
     let (violations, violation) = AsyncStream.makeStream(
@@ -262,7 +263,7 @@ private struct SectorFeatureState: SectorHooks {
     try await core.quotas.checkQuotas(for: commit)
   }
 
-  func announce(_ changes: () -> [CachedDataChange], in term: UInt64) async -> (ChangeAnnouncement?, isSettled: Bool) {
+  func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool) {
     await self.leases.announce(changes(), in: term)
   }
 

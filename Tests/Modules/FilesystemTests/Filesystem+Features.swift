@@ -3,6 +3,7 @@
 import Actors
 import Inodes
 import Sectors
+import Synchronization
 import Trust
 
 @testable import Filesystem
@@ -178,7 +179,9 @@ extension Filesystem {
   func makeFile(
     _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, _ request: OperationContext
   ) async throws(FilesystemError) {
-    try await self.parts.uploads.makeFile(path, mode: mode, unix: unix, request)
+    _ = try await self.parts.uploads.makeFileAfterPreparing(path, mode: mode, unix: unix, takesName: false, request) {
+      _ in
+    }
   }
 
   func openForReading(_ path: some FileReferenceConvertible, for caller: CallerIdentity)
@@ -284,8 +287,8 @@ extension Filesystem {
   }
 }
 
-/// Calls without a credential, whose removal would close the files.
 extension OpenFiles {
+  /// Opens a file without a credential, whose removal would close it.
   func open(
     _ path: some FileReferenceConvertible, writes: Bool, creation: Creation? = nil, owner: ActorAddress? = nil,
     after proof: [UInt8] = [], for caller: CallerIdentity
@@ -296,4 +299,7 @@ extension OpenFiles {
   func renewLeases(_ addresses: [String], for caller: CallerIdentity) throws(FilesystemError) -> [LeaseState?] {
     try self.renewLeases(addresses, for: caller, with: nil)
   }
+
+  /// The number of openings. A file that is open twice counts twice.
+  var openingCount: Int { self.state.withLock { $0.entries.count } }
 }

@@ -18,8 +18,8 @@ struct ReservedInodeNumbersTests {
     let (ann, bob, group) = (test.domain.ann.path, test.domain.bob.path, try test.group)
     let last = try await group.allocateInodes(1, for: ann)
     let term = group.leaderState.withLock { $0.term }
-    #expect(throws: StoreError.noSpace) {
-      try group.assignInodeNumbers(last + 1..<last + 3, to: ann, in: term) { _ throws(StoreError) in throw .noSpace }
+    #expect(throws: SectorError.busy) {
+      try group.assignInodeNumbers(last + 1..<last + 3, to: ann, in: term) { _ throws(SectorError) in throw .busy }
     }
     let next = try await group.allocateInodes(2, for: bob)
     #expect(next == last + 1)

@@ -171,12 +171,8 @@ extension FilesystemError: StatusConvertible {
     case .wrongType: .init(.failedPrecondition, "The file is of another type.", reason: "WRONG_TYPE")
     case .noSuchAttribute:
       .init(.notFound, "The file has no such extended attribute.", reason: "NO_SUCH_ATTRIBUTE")
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
-    case .tooLarge(let what, let limit, let found):
-      .init(
-        .invalidArgument, "Too large: \(what).", reason: "TOO_LARGE",
-        ["field": what, "limit": "\(limit)", "found": "\(found)"])
+    case .invalid(let field): SectorError.invalid(field: field).status
+    case .tooLarge(let what, let limit, let found): SectorError.tooLarge(what, limit: limit, found: found).status
     case .limitReached(let what):
       .init(.resourceExhausted, "A limit is reached: \(what).", reason: "LIMIT_REACHED", ["limit": what])
     case .outOfRange:

@@ -90,9 +90,6 @@ package final class OpenFiles: Sendable {
     self.now = now
   }
 
-  /// The number of openings. A file that is open twice counts twice.
-  package var openingCount: Int { self.state.withLock { $0.entries.count } }
-
   // MARK: Opening and closing
 
   /// The result of opening a file.

@@ -15,11 +15,11 @@ final class FullDiskMonitor: Sendable {
 
   /// Whether the disk has refused changes that did not come from this filesystem service.
   func hasUnhandledRefusals(of member: SectorCluster) -> Bool {
-    member.spaceRefusalCount != self.handledRefusalCount.load(ordering: .relaxed)
+    member.store.spaceRefusalCount != self.handledRefusalCount.load(ordering: .relaxed)
   }
 
   func noteRefusalsHandled(of member: SectorCluster) {
-    self.handledRefusalCount.store(member.spaceRefusalCount, ordering: .relaxed)
+    self.handledRefusalCount.store(member.store.spaceRefusalCount, ordering: .relaxed)
   }
 
   /// Whether deleting files can be expected to free space. A snapshot holds the files that existed when it began.

@@ -134,13 +134,6 @@ package struct Uploads: Sendable {
   }
 
   /// Creates an empty file. Throws if the name exists.
-  package func makeFile(
-    _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, _ request: OperationContext
-  ) async throws(FilesystemError) {
-    _ = try await self.makeFileAfterPreparing(path, mode: mode, unix: unix, takesName: false, request) { _ in }
-  }
-
-  /// Creates an empty file. Throws if the name exists.
   ///
   /// - Parameters:
   ///   - takesName: whether a symbolic link of that name is an error, instead of being followed.

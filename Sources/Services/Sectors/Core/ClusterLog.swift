@@ -273,7 +273,7 @@ protocol SectorHooks: Sendable {
   /// Refuses a commit that the core has accepted, if further rules forbid it.
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError)
   /// Waits until changes may enter the log; false if the term has ended. The caller must end the announcement.
-  func announce(_ changes: () -> [CachedDataChange], in term: UInt64) async -> (ChangeAnnouncement?, isSettled: Bool)
+  func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool)
   func end(_ announcement: ChangeAnnouncement)
   /// The last check before a commit enters the log, under the leader's lock.
   func refusal(of commit: Commit, removing files: [FileID], in log: ClusterLog) -> SectorError?

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Replication
 internal import SectorStore
 internal import Synchronization
 package import Trust
@@ -77,10 +76,11 @@ extension SectorCluster {
   /// - Parameter propose: proposes a change with the fact that stores the numbers.
   func assignInodeNumbers(
     _ run: Range<UInt64>, to principal: TreePath, in term: UInt64,
-    propose: (Change.Fact) throws(StoreError) -> PendingChange
-  ) throws(StoreError) -> PendingChange {
-    try self.reservedNumbers.withLock { given throws(StoreError) in
-      let runs = ReservedInodeNumbers.adding(run, to: try given.loadReservedRanges(of: principal, in: term, self.store))
+    propose: (Change.Fact) throws(SectorError) -> PendingChange
+  ) throws(SectorError) -> PendingChange {
+    try self.reservedNumbers.withLock { given throws(SectorError) in
+      let former = try self.log.translating(given.loadReservedRanges(of: principal, in: term, self.store))
+      let runs = ReservedInodeNumbers.adding(run, to: former)
       let pending = try propose(
         Change.Fact(key: ReservedInodeNumbers.factKey(principal), value: ReservedInodeNumbers.bytes(of: runs)))
       // Remember the numbers only after the log has accepted the change. If the log refuses it, the same numbers may go
@@ -116,12 +116,8 @@ extension SectorCluster {
       let next = Change.Fact(ClusterLog.nextInodeFactKey, number: numbers.upperBound)
       let pending: PendingChange
       if let principal {
-        do throws(StoreError) {
-          pending = try self.assignInodeNumbers(numbers, to: principal, in: term) { fact throws(StoreError) in
-            try self.replica.propose(Change(facts: [next, fact]), term: term)
-          }
-        } catch {
-          throw self.log.error(error)
+        pending = try self.assignInodeNumbers(numbers, to: principal, in: term) { fact throws(SectorError) in
+          try self.log.propose(Change(facts: [next, fact]), in: term)
         }
       } else {
         pending = try self.log.propose(Change(facts: [next]), in: term)

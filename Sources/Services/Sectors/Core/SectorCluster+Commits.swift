@@ -264,12 +264,11 @@ extension SectorCluster {
   func announceChanges(
     for staged: inout [Result<AcceptedOrRepeated, SectorError>], in term: UInt64
   ) async -> ChangeAnnouncement? {
-    func changes(_ staged: [Result<AcceptedOrRepeated, SectorError>]) -> [CachedDataChange] {
+    let (announcement, isSettled) = await self.hooks.announce(in: term) {
       staged.flatMap { result -> [CachedDataChange] in
         if case .success(.accepted(let accepted)) = result { accepted.cachedDataChanges } else { [] }
       }
     }
-    let (announcement, isSettled) = await self.hooks.announce({ changes(staged) }, in: term)
     if isSettled { return announcement }
     for index in staged.indices {
       if case .success(.accepted) = staged[index] { staged[index] = .failure(.leadershipLost) }
@@ -297,7 +296,7 @@ extension SectorCluster {
       commits.append(commit)
     }
     let own = Committer(
-      credential: self.member.credential, chainDigest: self.memberChainDigest, directory: nil, hostDirectory: nil)
+      credential: self.member.credential, chainDigest: self.signer, directory: nil, hostDirectory: nil)
     let proposals = self.signAndPropose(staged, of: commits, by: own)
     self.replica.flush()
     return await self.finish(proposals).count { if case .success = $0 { true } else { false } }

@@ -130,7 +130,7 @@ extension SectorCluster {
   private func waitForSameOperation(
     _ pending: PendingChange, _ operation: OperationID
   ) async -> Result<CommitSuccess, SectorError> {
-    guard let session = SessionID(operation.session) else { return .failure(.sessionUnknown) }
+    guard SessionID(operation.session) != nil else { return .failure(.sessionUnknown) }
     let refusal: StoreError?
     do throws(StoreError) {
       _ = try await pending.waitUntilApplied()
@@ -138,14 +138,8 @@ extension SectorCluster {
     } catch {
       refusal = error
     }
-    do throws(SectorError) {
-      if let refusal, !Self.mayBeRepeatedOperation(refusal) { throw self.log.error(refusal) }
-      if let result = try await self.operationResult(of: operation, in: session, ownedBy: nil) {
-        return .success(.repeated(result))
-      }
-    } catch {
-      return .failure(error)
-    }
+    if let refusal, !Self.mayBeRepeatedOperation(refusal) { return .failure(self.log.error(refusal)) }
+    if let answer = await self.storedAnswer(to: [operation]) { return answer }
     guard let refusal else { return .failure(.operationTooOld) }
     return .failure(await self.waitForConflictingChange(self.log.error(refusal)))
   }

@@ -47,7 +47,7 @@ extension SectorCluster {
     do throws(SectorError) {
       let time = self.now()
       acceptances = try self.sign(digests, purpose: .acceptance).map {
-        Acceptance(signature: $0, signer: self.memberChainDigest, accepted: time)
+        Acceptance(signature: $0, signer: self.signer, accepted: time)
       }
     } catch {
       return staged.map { _ in .failed(error) }
@@ -246,7 +246,7 @@ extension SectorCluster {
       change.operations.append(.init(session: session, sequence: operation.id.sequence, result: result))
     }
     let known = [
-      (committer.chainDigest, committer.credential.chain), (self.memberChainDigest, self.member.credential.chain),
+      (committer.chainDigest, committer.credential.chain), (self.signer, self.member.credential.chain),
     ]
     for (digest, chain) in known + commit.chains.map({ ($0.digest, $0) }) where !self.chains.isStored(digest) {
       guard !proposedChange.chains.contains(digest), let key = Digest(digest.bytes) else { continue }

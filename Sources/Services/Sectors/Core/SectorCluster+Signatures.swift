@@ -61,9 +61,6 @@ extension SectorCluster {
     try self.sign(receipts.map(\.digest), purpose: .receipt)
   }
 
-  /// The digest of this member's certificate chain. This member signs acceptances and receipts.
-  package var signer: Digest32 { self.memberChainDigest }
-
   package var memberPath: TreePath { self.member.credential.path }
 
   var date: Date { Date(timeIntervalSince1970: Double(self.now()) / 1e9) }

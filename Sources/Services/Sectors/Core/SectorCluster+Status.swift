@@ -23,10 +23,6 @@ package struct SectorStatus: Hashable, Sendable {
 }
 
 extension SectorCluster {
-  /// How many changes this member has refused, as the leader, because its disk had no space for them. A disk can have
-  /// space for small changes, but not for large ones.
-  package var spaceRefusalCount: Int { self.store.spaceRefusalCount }
-
   package func status() -> SectorStatus {
     let status = self.store.status()
     let (nextInode, inodeCount) = self.inodeCounts

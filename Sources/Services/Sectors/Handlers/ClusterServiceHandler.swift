@@ -47,7 +47,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func getStatus(
     request: Blocktree_V1_ClusterServiceGetStatusRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    _ = try self.caller(context)
+    _ = try self.cluster.roles.caller(context)
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
     response.release = self.releaseVersion
     response.capabilities = Capabilities.current.rawValue
@@ -62,7 +62,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func transferLeadership(
     request: Blocktree_V1_TransferLeadershipRequest, context: ServerContext
   ) async throws -> Blocktree_V1_TransferLeadershipResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     // Confirm leadership before checking the permission: only the leader is sure to know the present owners.
     try await self.cluster.requireLeadingTerm()
     guard try await self.cluster.roles.mayOperate(caller) else { throw SectorError.permissionDenied }
@@ -80,7 +80,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func raiseFormatLevel(
     request: Blocktree_V1_RaiseFormatLevelRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RaiseFormatLevelResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     // Only the leader is sure to know the present owners.
     try await self.cluster.requireLeadingTerm()
     guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
@@ -94,7 +94,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func setQuota(
     request: Blocktree_V1_SetQuotaRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SetQuotaResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     // Only the leader is sure to know the present owners.
     try await self.cluster.requireLeadingTerm()
     guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
@@ -120,7 +120,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func listQuotas(
     request: Blocktree_V1_ListQuotasRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListQuotasResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
     let quotas = try await self.cluster.quotas.all()
     return .with { $0.limits = quotas.map(Blocktree_V1_SpaceLimit.init) }
@@ -129,7 +129,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func recover(
     request: Blocktree_V1_RecoverRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RecoverResponse {
-    _ = try self.caller(context)
+    _ = try self.cluster.roles.caller(context)
     // The warrant grants the permission, so any principal may bring it. Anonymous callers were refused above.
     if let warrant = try ClusterRecovery(self.cluster).verifyRecoveryWarrant(Array(request.warrant)) {
       try await self.performRecovery(warrant)
@@ -140,19 +140,19 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func scrub(
     request: Blocktree_V1_ScrubRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ScrubResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     // Decide by this member's own data, because it may have lost contact with the other members.
     guard try await self.cluster.roles.mayMaintain(caller) else { throw SectorError.permissionDenied }
     guard request.rate <= Self.scrubRateMax else { throw SectorError.invalid(field: "rate") }
     guard let maintenance else { throw SectorError.notServing }
     return .with { $0.pass = maintenance.beginScrub(rate: request.rate == 0 ? nil : request.rate) }
   }
+}
 
+extension CallerRoles {
   /// Returns the caller's credential if its credential file is in the tree with the same key.
-  private func caller(_ context: ServerContext) throws(SectorError) -> VerifiedCredential {
-    guard case .credential(let credential) = context.caller, self.cluster.roles.confirms(credential) else {
-      throw .permissionDenied
-    }
+  func caller(_ context: ServerContext) throws(SectorError) -> VerifiedCredential {
+    guard case .credential(let credential) = context.caller, self.confirms(credential) else { throw .permissionDenied }
     return credential
   }
 }

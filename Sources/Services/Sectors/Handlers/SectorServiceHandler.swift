@@ -58,7 +58,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func openSession(
     request: Blocktree_V1_SectorServiceOpenSessionRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SectorServiceOpenSessionResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     guard request.session.isEmpty else {
       guard let owner = try? TreePath(parsing: request.owner) else { throw SectorError.invalid(field: "owner") }
       guard let owner = self.cluster.roles.sessionOwner(owner, actedForBy: caller) else {
@@ -75,7 +75,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func findOperation(
     request: Blocktree_V1_FindOperationRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindOperationResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let operation = try OperationID(schema: request.operation, field: "operation")
     var owner = SessionOwner(caller.path)
     if !request.owner.isEmpty {
@@ -96,7 +96,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func allocateGeneration(
     request: Blocktree_V1_AllocateGenerationRequest, context: ServerContext
   ) async throws -> Blocktree_V1_AllocateGenerationResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     guard self.cluster.generation == .root else { throw SectorError.wrongGeneration(.root) }
     guard self.cluster.roles.hostsSectorsAnywhere(caller) else { throw SectorError.permissionDenied }
     let generation = try await self.cluster.generations.allocateGeneration(
@@ -107,7 +107,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func setFreeze(
     request: Blocktree_V1_SetFreezeRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SetFreezeResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     guard self.cluster.roles.isAncestorFilesystemService(caller) else { throw SectorError.permissionDenied }
     guard let state = FreezeState(request.state) else { throw SectorError.invalid(field: "state") }
     try await self.cluster.setFreeze(state, by: caller.path)
@@ -118,7 +118,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func findCredentials(
     request: Blocktree_V1_FindCredentialsRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindCredentialsResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let directory = try FileID(schema: request.directory, field: "directory")
     guard let served = self.cluster.roles.filesystemServiceDirectory(of: caller),
       try await self.cluster.isAtOrAbove(served, [directory], SectorCluster.ValidationContext(term: 0))
@@ -130,7 +130,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func changeLock(
     request: Blocktree_V1_ChangeLockRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ChangeLockResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let file = try FileID(schema: request.fileID, field: "file_id")
     let asked = try LockRequest(request)
     guard try await self.cluster.mayLock(file, for: caller) else { throw SectorError.permissionDenied }
@@ -145,7 +145,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func findLock(
     request: Blocktree_V1_FindLockRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindLockResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let file = try FileID(schema: request.fileID, field: "file_id")
     guard let holder = LockHolder(bytes: request.holder) else { throw SectorError.invalid(field: "holder") }
     guard let kind = try LockKind.parse(request.kind) else { throw SectorError.invalid(field: "kind") }
@@ -160,7 +160,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func keepLocks(
     request: Blocktree_V1_KeepLocksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_KeepLocksResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     guard self.cluster.roles.filesystemServiceDirectory(of: caller) != nil else { throw SectorError.permissionDenied }
     guard request.holders.count <= LockLimits.renewedHoldersMax else {
       throw SectorError.tooLarge("holders", limit: LockLimits.renewedHoldersMax, found: request.holders.count)
@@ -184,7 +184,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func setTask(
     request: Blocktree_V1_SetTaskRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SetTaskResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     // A task runs with the leader's keys. So accept it only from filesystem services that have the same keys.
     guard self.cluster.roles.isClusterWideFilesystemService(caller) else { throw SectorError.permissionDenied }
     try await self.cluster.tasks.setTask(request.id, Array(request.value))
@@ -226,7 +226,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func commit(
     request: Blocktree_V1_CommitRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CommitResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let commit = try Commit(request, sectorSize: self.cluster.sectorSize)
     let operation = commit.operations.first?.id
     let (outcome, signature) = try await self.commitBatcher.performInBatch(commit, by: caller, on: context.executor)
@@ -260,7 +260,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   package func status(
     request: Blocktree_V1_SectorServiceStatusRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SectorServiceStatusResponse {
-    let caller = try self.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     let cluster = self.cluster
     let limits: [QuotaSetting]? = request.withLimits ? try await cluster.quotas.quotaSettings(for: caller) : nil
     let status = cluster.status()
@@ -282,16 +282,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     }
   }
 
-  /// Returns the caller's credential if its credential file is in the tree with the same key.
-  private func caller(_ context: ServerContext) throws(SectorError) -> VerifiedCredential {
-    guard case .credential(let credential) = context.caller, self.cluster.roles.confirms(credential) else {
-      throw .permissionDenied
-    }
-    return credential
-  }
-
   private func reader(_ context: ServerContext) throws(SectorError) -> SectorReader {
-    SectorReader(cluster: self.cluster, caller: try self.caller(context))
+    SectorReader(cluster: self.cluster, caller: try self.cluster.roles.caller(context))
   }
 }
 

@@ -3,6 +3,7 @@
 internal import Foundation
 internal import GRPCCore
 package import GRPCProtobuf
+internal import Inodes
 package import Raft
 internal import Transport
 internal import Trust
@@ -41,12 +42,8 @@ extension MemberError: StatusConvertible {
 
   package var status: GoogleRPCStatus {
     switch self {
-    case .permissionDenied:
-      .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
-    case .wrongGeneration(let generation):
-      .init(
-        .failedPrecondition, "This cluster serves another generation.", reason: "WRONG_GENERATION",
-        ["generation": "\(generation)"])
+    case .permissionDenied: SectorError.permissionDenied.status
+    case .wrongGeneration(let generation): SectorError.wrongGeneration(Generation(generation)).status
     case .wrongMember(let end, let expected):
       .init(
         .failedPrecondition, "The \(end.rawValue) is a different member.", reason: "WRONG_MEMBER",
@@ -62,18 +59,10 @@ extension MemberError: StatusConvertible {
     case .runsTwice:
       .init(
         .failedPrecondition, "Another process runs as the same member.", reason: Self.runsTwiceReason)
-    case .notServing:
-      .init(.unavailable, "This process does not serve now.", reason: "NOT_SERVING")
-    case .busy:
-      .init(
-        .resourceExhausted, "This process is busy.", reason: "BUSY", ["retry_delay_ms": "50"],
-        retryAfter: .milliseconds(50))
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
-    case .tooLarge(let what, let limit, let found):
-      .init(
-        .invalidArgument, "Too large: \(what).", reason: "TOO_LARGE",
-        ["field": what, "limit": "\(limit)", "found": "\(found)"])
+    case .notServing: SectorError.notServing.status
+    case .busy: SectorError.busy.status
+    case .invalid(let field): SectorError.invalid(field: field).status
+    case .tooLarge(let what, let limit, let found): SectorError.tooLarge(what, limit: limit, found: found).status
     }
   }
 }

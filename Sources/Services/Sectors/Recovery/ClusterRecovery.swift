@@ -130,10 +130,7 @@ extension RecoveryError: StatusConvertible {
       .init(
         .unauthenticated, "The root principal of this domain did not sign the warrant.", reason: "BAD_SIGNATURE",
         ["field": "warrant"])
-    case .wrongGeneration(let generation):
-      .init(
-        .failedPrecondition, "This cluster serves another generation.", reason: "WRONG_GENERATION",
-        ["generation": "\(generation)"])
+    case .wrongGeneration(let generation): SectorError.wrongGeneration(Generation(generation)).status
     case .refused(let cause):
       .init(
         .failedPrecondition, "The cluster was not recovered.", reason: "RECOVERY_REFUSED", ["cause": cause.rawValue])
