@@ -49,7 +49,7 @@ struct TestBackup {
       rest = rest.dropFirst(part.count)
       var item = [1, 2] + self.bytes(inode) + [level] + self.bytes(group) + self.bytes(UInt64(1)) + self.bytes(mask)
       item += [skipped] + self.bytes(UInt32(part.count)) + [UInt8](repeating: 0, count: 4 * part.count) + self.checksum
-      items.append(item + part.joined())
+      items.append(part.reduce(into: item, +=))
     }
     return items
   }

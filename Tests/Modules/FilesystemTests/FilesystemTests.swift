@@ -677,7 +677,7 @@ struct DamageTests {
     for name in try FileManager.default.contentsOfDirectory(atPath: data).sorted() {
       let url = URL(filePath: data + "/" + name)
       guard var bytes = try? Data(contentsOf: url) else { continue }
-      if let range = bytes.range(of: Data(needle)) {
+      if let range = bytes.find(Data(needle)) {
         bytes[range.lowerBound + offset] ^= 0x10
         let handle = try FileHandle(forWritingTo: url)
         try handle.seek(toOffset: UInt64(range.lowerBound + offset))
@@ -836,7 +836,7 @@ struct DamageTests {
       for name in files {
         guard let bytes = FileManager.default.contents(atPath: domain.directory + "/" + name) else { continue }
         for needle in [secret, Array("a-secret".utf8)] {
-          #expect(bytes.range(of: Data(needle)) == nil, "\(name)")
+          #expect(bytes.find(Data(needle)) == nil, "\(name)")
         }
       }
     }

@@ -70,7 +70,7 @@ struct OfflineStoreTests {
     try self.write(text, self.info(1, size: text.count), to: self.open())
     for path in try self.objects() {
       let data = try #require(FileManager.default.contents(atPath: path))
-      #expect(data.range(of: Data(text)) == nil && data.range(of: Data("/people/ann".utf8)) == nil)
+      #expect(data.find(Data(text)) == nil && data.find(Data("/people/ann".utf8)) == nil)
     }
     let other = try self.open(keys: PrincipalKeys())
     #expect(try other.isNew && other.content(of: FileID(generation: 1, inode: 1)) == nil && other.byteCount == 0)

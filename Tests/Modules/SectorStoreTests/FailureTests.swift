@@ -238,7 +238,7 @@ struct FailureTests {
     let original = try Data(contentsOf: URL(fileURLWithPath: indexPath))
     func damage(_ bytes: [UInt8]) throws {
       var damaged = original
-      let range = try #require(damaged.range(of: Data(bytes)))
+      let range = try #require(damaged.find(Data(bytes)))
       damaged[range.lowerBound + 3] ^= 1
       try damaged.write(to: URL(fileURLWithPath: indexPath))
     }
@@ -304,7 +304,7 @@ struct FailureTests {
     // A single bit in the header of the row turns the number, which is zero, into null.
     let index = URL(fileURLWithPath: path + "/index.sqlite")
     var bytes = try Data(contentsOf: index)
-    let row = try #require(bytes.range(of: Data([7, 1, 8, 8, 9, 48, 6, 2, 32])))
+    let row = try #require(bytes.find(Data([7, 1, 8, 8, 9, 48, 6, 2, 32])))
     bytes[row.lowerBound + 3] ^= 8
     try bytes.write(to: index)
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Foundation
+import TestSupport
 import Inodes
 import SectorStore
 import Sectors
@@ -539,7 +540,7 @@ extension InProcessCluster {
     for name in try FileManager.default.contentsOfDirectory(atPath: directory.path) where name.hasPrefix(prefix) {
       let url = directory.appending(path: name)
       let data = try Data(contentsOf: url)
-      guard let range = data.range(of: Data(bytes)) else { continue }
+      guard let range = data.find(Data(bytes)) else { continue }
       let handle = try FileHandle(forUpdating: url)
       try handle.seek(toOffset: UInt64(range.lowerBound + 100))
       try handle.write(contentsOf: [bytes[100] ^ 1])

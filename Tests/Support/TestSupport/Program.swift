@@ -125,7 +125,7 @@ package final class Program: Sendable {
     for _ in 0..<1_000 {
       let processes = ((try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? []).compactMap { Int32($0) }
       let left = processes.filter {
-        FileManager.default.contents(atPath: "/proc/\($0)/environ")?.range(of: mark) != nil
+        FileManager.default.contents(atPath: "/proc/\($0)/environ")?.find(mark) != nil
       }
       if left.isEmpty { break }
       for id in left { kill(id, SIGKILL) }

@@ -4,6 +4,7 @@ import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
 import Foundation
+import TestSupport
 import GRPCCore
 import NIOPosix
 import Testing
@@ -186,7 +187,7 @@ struct AccessCasesTests {
     for name in try FileManager.default.subpathsOfDirectory(atPath: directory) {
       guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
       byteCount += data.count
-      #expect(data.range(of: marker) == nil, "\(name)")
+      #expect(data.find(marker) == nil, "\(name)")
     }
     #expect(byteCount > 3 * Self.bytes.count)
     let pid = try #require(cluster.pid(of: member))
@@ -203,7 +204,7 @@ struct AccessCasesTests {
       guard ends.count == 2, ends[1] - ends[0] < 1 << 30, (try? memory.seek(toOffset: ends[0])) != nil,
         let data = try? memory.read(upToCount: Int(ends[1] - ends[0]))
       else { continue }
-      #expect(data.range(of: marker) == nil, "\(line)")
+      #expect(data.find(marker) == nil, "\(line)")
     }
   }
 }

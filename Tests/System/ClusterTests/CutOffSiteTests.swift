@@ -44,7 +44,7 @@ struct CutOffSiteTests {
       try await Self.copies(of: "/site", at: version, on: cluster)
       for member in site {
         let kept = try Data(contentsOf: URL(filePath: "\(cluster.directory(member))/above"))
-        #expect(kept.range(of: Data("file-with-a-name".utf8)) == nil)
+        #expect(kept.find(Data("file-with-a-name".utf8)) == nil)
       }
 
       await cluster.kill(0)

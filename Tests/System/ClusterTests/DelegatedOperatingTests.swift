@@ -49,7 +49,7 @@ struct DelegatedOperatingTests {
       try await eventually("the backup knows the new process") {
         try? FileManager.default.removeItem(atPath: backup)
         try await cluster.btrpc("cluster", "backup", backup, "--path", "/site")
-        return try Data(contentsOf: URL(filePath: backup)).range(of: name) != nil
+        return try Data(contentsOf: URL(filePath: backup)).find(name) != nil
       }
       try await cluster.withClient { _ = try await $0.write([4], to: "/site/d/too-late") }
       for member in site { await cluster.kill(member) }

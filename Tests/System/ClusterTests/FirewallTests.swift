@@ -316,7 +316,7 @@ enum ProcessMemory {
         guard (try? memory.seek(toOffset: position)) != nil, let piece = try? memory.read(upToCount: count),
           !piece.isEmpty
         else { break }
-        if (rest + piece).range(of: needle) != nil { return true }
+        if (rest + piece).find(needle) != nil { return true }
         rest = Data(piece.suffix(needle.count))
         position += UInt64(piece.count)
       }

@@ -138,7 +138,7 @@ struct GatewayTests {
           try await cluster.start(0)
           try await file.write(Self.bytes)
         }
-        try await Self.expect("/dir/large", client, has: Array(repeatElement(Self.bytes, count: 4).joined()))
+        try await Self.expect("/dir/large", client, has: repeatElement(Self.bytes, count: 4).reduce([], +))
       }
     }
   }
@@ -206,7 +206,7 @@ struct GatewayTests {
         let directory = cluster.directory(store)
         for name in try FileManager.default.subpathsOfDirectory(atPath: directory) {
           let data = FileManager.default.contents(atPath: "\(directory)/\(name)")
-          #expect(data?.range(of: marker) == nil, "\(name)")
+          #expect(data?.find(marker) == nil, "\(name)")
         }
       }
     }

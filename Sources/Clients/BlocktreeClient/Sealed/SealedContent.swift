@@ -71,7 +71,7 @@ struct SealedContent: Sendable {
       let start = index * size
       let part = Int(max(range.lowerBound, start) - start)..<Int(min(range.upperBound, start + size) - start)
       if leaf.isHole {
-        plain.append(contentsOf: repeatElement(0, count: part.count))
+        plain += [UInt8](repeating: 0, count: part.count)
         continue
       }
       guard let sealed = blocks[index] else {

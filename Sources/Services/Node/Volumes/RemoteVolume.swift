@@ -244,7 +244,7 @@ struct ReceivedBlocks {
         block.index == self.indexes.lowerBound + UInt64(self.isHole.count), block.level == self.level
       else { throw .malformedAnswer("blocks") }
       if block.bytes.isEmpty {
-        self.bytes.append(contentsOf: repeatElement(0, count: self.blockSize))
+        self.bytes += [UInt8](repeating: 0, count: self.blockSize)
       } else {
         guard block.bytes.count == self.blockSize else { throw .malformedAnswer("blocks") }
         self.bytes.append(contentsOf: block.bytes)

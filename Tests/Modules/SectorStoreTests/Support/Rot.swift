@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Foundation
+import TestSupport
 import SectorStore
 
 /// Damages files without the store's knowledge.
@@ -25,7 +26,7 @@ enum Rot {
   static func find(_ bytes: [UInt8], in path: String) throws -> [Int] {
     let contents = try Data(contentsOf: URL(fileURLWithPath: path))
     var (found, start) = ([Int](), contents.startIndex)
-    while let range = contents.range(of: Data(bytes), in: start..<contents.endIndex) {
+    while let range = contents[start...].find(Data(bytes)) {
       found.append(range.lowerBound)
       start = range.upperBound
     }

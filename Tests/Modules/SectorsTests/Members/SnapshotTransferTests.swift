@@ -390,7 +390,7 @@ struct SnapshotTransferTests {
   @Test("The requests of a snapshot contain exactly its items", arguments: Seeds.random(5))
   func requests(_ seed: UInt64) throws {
     var generator = SeededRandom(seed: seed)
-    for _ in 0..<40 {
+    for _ in 0..<usually(10, soak: 40) {
       let isSmall = generator.chance(50)
       let items = (0..<Int.random(in: 0...(isSmall ? 9_000 : 6), using: &generator)).map { _ in
         let largest = isSmall ? 60 : SnapshotLimits.itemByteCountMax

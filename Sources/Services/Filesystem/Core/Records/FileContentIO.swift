@@ -135,7 +135,7 @@ final class FileContentIO: Sendable {
       let start = index * size
       let part = Int(max(range.lowerBound, start) - start)..<Int(min(range.upperBound, start + size) - start)
       if leaf.isHole {
-        plain.append(contentsOf: repeatElement(0, count: part.count))
+        plain += [UInt8](repeating: 0, count: part.count)
       } else {
         guard let sealed = blocks[index] else { throw .sectorMismatch(index: index) }
         try cipher.open(sealed, leaf: leaf, at: index, range: part, into: &plain)
