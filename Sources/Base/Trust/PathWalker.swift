@@ -26,6 +26,8 @@ package struct PathWalker: Sendable {
   /// The names to look up from there, up to the next "..".
   package private(set) var names: ArraySlice<PathComponent>
   package private(set) var linkCount: Int = 0
+  /// Whether the last name must be a directory, because a target ends with "/" or "/.".
+  package private(set) var needsDirectory: Bool = false
   /// The steps after `names`. Nil stands for "..".
   private var laterSteps: ArraySlice<PathComponent?> = []
   private let top: [PathComponent]
@@ -50,6 +52,9 @@ package struct PathWalker: Sendable {
 
   /// Replaces the next name, a symbolic link, with its target.
   package mutating func follow(_ target: [UInt8]) throws(Failure) {
+    if self.isAtLastName, target.last == UInt8(ascii: "/") || target.suffix(2).elementsEqual("/.".utf8) {
+      self.needsDirectory = true
+    }
     var steps: [PathComponent?] = []
     for part in target.split(separator: UInt8(ascii: "/")) where !part.elementsEqual(".".utf8) {
       do { steps.append(part.elementsEqual("..".utf8) ? nil : try PathComponent(bytes: Array(part))) } catch {
@@ -68,6 +73,11 @@ package struct PathWalker: Sendable {
   /// Takes the next "..". Names before it that were not looked up count as directories.
   package mutating func ascend() throws(Failure) {
     try self.resume(at: self.directory + self.names)
+  }
+
+  /// Goes back to the top, to look up the directories on the way again.
+  package mutating func rewind() {
+    (self.names, self.directory) = (self.directory.dropFirst(self.top.count) + self.names, self.top)
   }
 
   private mutating func resume(at start: [PathComponent]) throws(Failure) {
@@ -112,6 +122,7 @@ package struct PathWalker: Sendable {
       }
       files.removeLast(files.count - 1 - self.depth)
     }
+    if self.needsDirectory, !isDirectory(files[self.depth]) { throw Failure.notDirectory }
     return files
   }
 }

@@ -36,17 +36,26 @@ struct LinkParentTests {
         } catch { #expect(error as? FilesystemError == expected, "\(start)") }
       }
       #expect(try await filesystem.get("/4") == [2])
+      for name in ["config", "current", "missing"] {
+        try await self.link("/to-\(name)", to: "\(name)/", in: filesystem)
+      }
+      await #expect(throws: FilesystemError.notDirectory) { try await filesystem.get("/to-config") }
+      await #expect(throws: FilesystemError.notFound) { try await filesystem.put("/to-missing", [3]) }
+      #expect(try await filesystem.stat(path("/to-current"), follow: true, for: other).type == .directory)
     }
   }
 
-  @Test("A redirect names a plain path")
+  @Test("Names in a delegated directory are looked up, and a redirect names a plain path")
   func redirects() async throws {
     try await DelegatedSite.with { site in
       try await site.rootFilesystem.put("/f", [1])
       try await self.link("/back", to: "site/../f", in: site.rootFilesystem)
       #expect(try await site.rootFilesystem.get("/back") == [1])
-      try await self.link("/current", to: "site/releases/2", in: site.rootFilesystem)
-      try await self.link("/down", to: "current/../f", in: site.rootFilesystem)
+      for name in ["/site/releases", "/site/releases/2"] { try await site.siteFilesystem.makeDirectory(name) }
+      try await self.link("/site/current", to: "releases/2", in: site.siteFilesystem)
+      try await self.link("/broken", to: "site/missing/../../f", in: site.rootFilesystem)
+      await #expect(throws: FilesystemError.notFound) { try await site.rootFilesystem.get("/broken") }
+      try await self.link("/down", to: "site/current/../f", in: site.rootFilesystem)
       await #expect {
         try await site.rootFilesystem.get("/down")
       } throws: { error in

@@ -22,7 +22,7 @@ struct PathWalkerTests {
           self.fill(path, &random)
         case 0..<5: self.files.insert(path)
         default:
-          let names = PathWalkerTests.names(["a", "b", "c", "..", "..", "./a", "missing"], &random)
+          let names = PathWalkerTests.names(["a", "b", "c", "..", "..", "./a", "b/", "c/.", "missing"], &random)
           self.links[path] = (Bool.random(using: &random) ? "/" : "") + names
         }
       }
@@ -30,7 +30,7 @@ struct PathWalkerTests {
 
     func resolve(_ text: String, in directory: [String], _ linkCount: inout Int) throws -> [String] {
       var path: [String] = text.hasPrefix("/") ? [] : directory
-      for name in text.split(separator: "/").map(String.init) {
+      for name in (text.hasSuffix("/") ? text + "." : text).split(separator: "/").map(String.init) {
         guard self.directories.contains(path) else { throw PathWalker.Failure.notDirectory }
         if name != "." { path = name == ".." ? path.dropLast() : path + [name] }
         if let target = self.links[path] {

@@ -155,18 +155,16 @@ extension Filesystem {
       let directory = way.directory
       var mayPass = mayFollow && way.mayReachDirectory
       let (names, isLast) = (way.position.names, way.position.isAtLastName)
-      if way.position.willAscend {
+      // Without the directory's key, the names before ".." cannot be looked up.
+      if way.position.willAscend, names.isEmpty || directory.key == nil {
         guard let record = try await self.newestVersionOrStaleHome(directory)?.known.record else {
           if let step { try await self.requireEntryRemoved(step.entry, from: step.parent) }
           return nil
         }
-        // The path in a redirect cannot contain "..". So the names that another cluster serves are not looked up.
-        if names.isEmpty || directory.key == nil || self.isServedElsewhere(record) {
-          let (mayKnowNames, isLetIn) = try pass(record, &mayPass)
-          guard isLetIn else { throw .permissionDenied }
-          try follow(nil, mayKnowNames: mayKnowNames)
-          continue
-        }
+        let (mayKnowNames, isLetIn) = try pass(record, &mayPass)
+        guard isLetIn else { throw .permissionDenied }
+        try follow(nil, mayKnowNames: mayKnowNames)
+        continue
       }
       guard let name = names.first else {
         if caller == .anonymous { try await self.requireReadableByEveryone(directory) }
@@ -196,10 +194,14 @@ extension Filesystem {
         name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
       let (mayKnowNames, isLetIn) = try pass(looked.record, &mayPass)
       if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
-      // The directory was delegated since the check above.
-      if way.position.willAscend, self.isServedElsewhere(looked.record) { return nil }
-      // Credential files are stored where the directory itself is stored, so do not redirect for them.
-      if !isLast || !walk.entersLastEvenIfDelegated {
+      if way.position.willAscend, self.isServedElsewhere(looked.record),
+        let generation = looked.record.attributes.part.servedByGeneration
+      {
+        guard mayKnowNames else { throw .permissionDenied }
+        self.volumes.note(generation, serving: try way.path(), directory.fileID)
+        way.hasDeferredRedirect = true
+      } else if !isLast || !walk.entersLastEvenIfDelegated {
+        // Credential files are stored where the directory itself is stored, so do not redirect for them.
         if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
           throw .permissionDenied
         }
@@ -209,7 +211,7 @@ extension Filesystem {
       }
       guard let entry = looked.entry else {
         if !mayKnowNames { throw .permissionDenied }
-        guard isLast else { throw .notFound }
+        guard isLast, !way.position.needsDirectory else { throw .notFound }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: nil,
           access: mayPass ? .open : .belowClosedDirectory,
@@ -235,7 +237,9 @@ extension Filesystem {
         }
         try follow(target, mayKnowNames: mayKnowNames)
       default:
-        guard isLast else { throw mayKnowNames ? .notDirectory : .permissionDenied }
+        guard isLast, entry.type == .directory || !way.position.needsDirectory else {
+          throw mayKnowNames ? .notDirectory : .permissionDenied
+        }
         if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
           return nil
         }

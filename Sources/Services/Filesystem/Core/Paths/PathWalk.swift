@@ -9,6 +9,8 @@ struct PathWalk: Sendable {
   /// Findings about each directory.
   private var findings: [DirectoryFindings]
   private(set) var position: PathWalker
+  /// Whether a redirect was put off until after the last "..", which its path cannot contain.
+  var hasDeferredRedirect: Bool = false
   private let homeDirectory: InodeState
   /// Whether the path may be longer than a `TreePath` normally allows.
   private let allowsLongPaths: Bool
@@ -80,6 +82,7 @@ struct PathWalk: Sendable {
       case .loop: throw .loop
       }
     }
+    if !self.position.willAscend, exchange(&self.hasDeferredRedirect, with: false) { self.position.rewind() }
     self.directories.removeLast(self.directories.count - 1 - self.position.depth)
     self.findings.removeLast(self.findings.count - self.directories.count)
     return nil
