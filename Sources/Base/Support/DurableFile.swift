@@ -6,19 +6,27 @@ private import Glibc
 package protocol SystemCallFailure: Error {
   /// Describes the failure in `errno`.
   static func systemError(_ call: String, _ path: String) -> Self
+  /// Converts a path, as these errors show it, to a C string.
+  static func systemPath(_ path: String) -> [CChar]
+}
+
+extension SystemCallFailure {
+  package static func systemPath(_ path: String) -> [CChar] { Array(path.utf8CString) }
 }
 
 /// Writes small files so that a crash leaves the old content or the new one, and reads them. Blocks the thread.
 package enum DurableFile<Failure: SystemCallFailure> {
-  /// Writes a file with mode 0600. A crash leaves at worst a stray file whose name begins with a dot.
+  /// Writes a file with mode 0600. A crash leaves at worst a stray temporary file.
   ///
   /// - Parameters:
+  ///   - temporary: the path of that file, which is replaced; nil for a random, hidden name.
   ///   - replaces: false to fail with `EEXIST` if the name is taken.
   ///   - syncsName: false if the caller synchronizes the directory, after several files.
   package static func write(
-    _ bytes: [UInt8], to path: String, replaces: Bool = true, syncsName: Bool = true
+    _ bytes: [UInt8], to path: String, through temporary: String? = nil, replaces: Bool = true, syncsName: Bool = true
   ) throws(Failure) {
-    let temporary = Self.temporaryPath(for: path)
+    if let temporary { unlink(Failure.systemPath(temporary)) }
+    let (temporary, target) = (Failure.systemPath(temporary ?? Self.temporaryPath(for: path)), Failure.systemPath(path))
     let file = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard file >= 0 else { throw .systemError("open", path) }
     var isRenamed = false
@@ -32,17 +40,17 @@ package enum DurableFile<Failure: SystemCallFailure> {
     }
     guard close(file) == 0 else { throw .systemError("close", path) }
     if replaces {
-      guard rename(temporary, path) == 0 else { throw .systemError("rename", path) }
+      guard rename(temporary, target) == 0 else { throw .systemError("rename", path) }
       isRenamed = true
     } else {
-      guard link(temporary, path) == 0 else { throw .systemError("link", path) }
+      guard link(temporary, target) == 0 else { throw .systemError("link", path) }
     }
     if syncsName { try Self.synchronize(directory: Self.split(path).parent) }
   }
 
   /// Makes the names in a directory durable.
   package static func synchronize(directory path: String) throws(Failure) {
-    let directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    let directory = open(Failure.systemPath(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard directory >= 0 else { throw .systemError("open", path) }
     defer { close(directory) }
     guard fsync(directory) == 0 else { throw .systemError("fsync", path) }
@@ -64,7 +72,7 @@ package enum DurableFile<Failure: SystemCallFailure> {
 
   /// The names in a directory, without `.` and `..`; nil when the directory does not exist.
   package static func list(_ path: String) throws(Failure) -> [String]? {
-    guard let directory = opendir(path) else {
+    guard let directory = opendir(Failure.systemPath(path)) else {
       if errno == ENOENT { return nil }
       throw .systemError("opendir", path)
     }
@@ -82,13 +90,13 @@ package enum DurableFile<Failure: SystemCallFailure> {
   /// Removes a directory with its content. Files that cannot be removed stay.
   package static func removeTree(_ path: String) {
     var status = stat()
-    guard lstat(path, &status) == 0 else { return }
+    guard lstat(Failure.systemPath(path), &status) == 0 else { return }
     guard status.st_mode & S_IFMT == S_IFDIR else {
-      unlink(path)
+      unlink(Failure.systemPath(path))
       return
     }
     for name in (try? Self.list(path)) ?? [] { Self.removeTree("\(path)/\(name)") }
-    rmdir(path)
+    rmdir(Failure.systemPath(path))
   }
 
   /// A random, hidden name beside `path`.

@@ -2,6 +2,7 @@
 
 internal import FoundationEssentials
 private import Glibc
+internal import Support
 private import Synchronization
 
 /// A local folder, on any kind of disk, that contains backups.
@@ -69,42 +70,26 @@ package final class LocalBackupLocation: BackupLocation {
   }
 
   package func write(_ bytes: [UInt8], to file: String) async throws {
-    let path = self.path(file)
-    try await self.write(bytes, to: path, partial: path + Self.partialSuffix) { LocalFile.renameSettingErrno($0, path) }
+    try await self.write(bytes, to: self.path(file), replaces: true)
   }
 
   package func writeIfMissing(_ bytes: [UInt8], to file: String) async throws {
-    let path = self.path(file)
-    // Two programs may do this at the same time, so each needs its own partial file.
-    let partial = "\(path).\(UInt64.random(in: .min ... .max))\(Self.partialSuffix)"
-    try await self.write(bytes, to: path, partial: partial) { partial in
-      // A link never replaces a file.
-      let linked = LocalFile.withPath(partial) { partial in LocalFile.withPath(path) { link(partial, $0) } }
-      // Some disks have no links, such as those with FAT.
-      guard linked == 0 || errno == EEXIST else { return LocalFile.renameSettingErrno(partial, path) }
-      return LocalFile.withPath(partial) { unlink($0) }
-    }
+    try await self.write(bytes, to: self.path(file), replaces: false)
   }
 
-  /// - Parameter finish: gives the complete partial file its name. Returns 0, or another value and sets `errno`.
-  private func write(
-    _ bytes: [UInt8], to path: String, partial: String, finish: @escaping @Sendable (String) -> Int32
-  ) async throws {
+  private func write(_ bytes: [UInt8], to path: String, replaces: Bool) async throws {
     let (folder, _) = LocalFile.split(path)
+    // Two programs may add a missing file at the same time, so each needs its own partial file.
+    let partial = (replaces ? path : "\(path).\(UInt64.random(in: .min ... .max))") + Self.partialSuffix
     let made = try await LocalFile.onThread {
       let made = try Self.makeFolder(folder)
-      let descriptor = try LocalFile.open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode: 0o600)
       do {
-        defer { LocalFile.close(descriptor) }
-        do { try LocalFile.write(descriptor, Data(bytes)) } catch let error as BlocktreeError {
-          throw error.replacingPath(path)
-        }
-        guard fsync(descriptor) == 0 else { throw BlocktreeError.localFile(path, errno) }
-        guard finish(partial) == 0 else { throw BlocktreeError.localFile(path, errno) }
-      } catch {
-        // Remove the partial file, because other programs may need its space now.
-        _ = LocalFile.withPath(partial) { unlink($0) }
-        throw error
+        try LocalFile.Durable.write(bytes, to: path, through: partial, replaces: replaces, syncsName: false)
+      } catch  where !replaces {
+        if LocalFile.withPath(path, { access($0, F_OK) }) == 0 { return made }
+        // Some disks have no links, such as those with FAT.
+        guard errno == ENOENT else { throw error }
+        try LocalFile.Durable.write(bytes, to: path, through: partial, syncsName: false)
       }
       return made
     }
@@ -131,10 +116,10 @@ package final class LocalBackupLocation: BackupLocation {
     let folders = self.unsyncedFolders.withLock { exchange(&$0, with: []) }
     try await LocalFile.onThread {
       for folder in folders {
-        let descriptor = try LocalFile.open(folder, O_RDONLY | O_DIRECTORY)
-        defer { LocalFile.close(descriptor) }
-        // Some filesystems do not support `fsync` for folders, and do not need it.
-        guard fsync(descriptor) == 0 || errno == EINVAL else { throw BlocktreeError.localFile(folder, errno) }
+        do throws(BlocktreeError) { try LocalFile.Durable.synchronize(directory: folder) } catch {
+          // Some filesystems do not support `fsync` for folders, and do not need it.
+          guard error.metadata["errno"] == "\(EINVAL)" else { throw error }
+        }
       }
     }
   }

@@ -4,6 +4,7 @@ package import BlocktreeSchema
 internal import FoundationEssentials
 private import Glibc
 internal import Inodes
+internal import Support
 internal import SwiftProtobuf
 internal import Trust
 
@@ -189,10 +190,7 @@ package final class BackupFileWriter {
     }
     self.isDone = true
     LocalFile.close(self.descriptor)
-    let parent = LocalFile.split(self.path).directory
-    let directory = try LocalFile.open(parent, O_RDONLY | O_DIRECTORY)
-    defer { LocalFile.close(directory) }
-    guard fsync(directory) == 0 else { throw BlocktreeError.localFile(parent, errno) }
+    try LocalFile.Durable.synchronize(directory: LocalFile.split(self.path).directory)
     return summary
   }
 

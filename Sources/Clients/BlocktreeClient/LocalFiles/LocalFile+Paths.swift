@@ -1,12 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
-extension LocalFile {
-  /// Calls `body` with a path for system calls. ``LocalNameEncoding`` converts each name to its original bytes.
-  package static func withPath<Result>(_ path: String, _ body: (UnsafePointer<CChar>) -> Result) -> Result {
+private import Glibc
+package import Support
+
+extension BlocktreeError: SystemCallFailure {
+  package static func systemError(_ call: String, _ path: String) -> BlocktreeError { .localFile(path, errno) }
+
+  package static func systemPath(_ path: String) -> [CChar] {
     let slash = UInt8(ascii: "/")
     let names = path.utf8.split(separator: slash, omittingEmptySubsequences: false)
     let bytes = names.map { LocalNameEncoding.bytes(String(Substring($0))) }.joined(separator: [slash])
-    return body(bytes.map { CChar(bitPattern: $0) } + [0])
+    return bytes.map { CChar(bitPattern: $0) } + [0]
+  }
+}
+
+extension LocalFile {
+  package typealias Durable = DurableFile<BlocktreeError>
+
+  /// Calls `body` with a path for system calls. ``LocalNameEncoding`` converts each name to its original bytes.
+  package static func withPath<Result>(_ path: String, _ body: (UnsafePointer<CChar>) -> Result) -> Result {
+    body(BlocktreeError.systemPath(path))
   }
 
   /// Splits a path into its directory and its last name.

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Crypto
 private import Glibc
+internal import Support
 private import Synchronization
 package import Trust
 
@@ -89,10 +90,7 @@ package final class OfflineStore: Sendable {
       for folder in [Self.objects, Self.unfinished] { try Self.removeFiles(in: "\(directory)/\(folder)") }
       let key = SymmetricKey(size: .bits256)
       let sealed = try ReadcapCiphertext.seal(key, to: keys.agreement.publicKey, context: context)
-      let file = try OfflineDescriptor("\(keyPath).new", O_RDWR | O_CREAT | O_TRUNC)
-      try file.write(sealed.bytes, at: 0)
-      try file.synchronize()
-      try Self.rename("\(keyPath).new", to: keyPath)
+      try LocalFile.Durable.write(sealed.bytes, to: keyPath, through: "\(keyPath).new", syncsName: false)
       self.cipher = OfflineCipher(key)
       self.isNew = true
     }

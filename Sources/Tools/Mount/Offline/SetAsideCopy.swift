@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
+internal import Support
 package import Trust
 
 /// The objects that an ``OfflineStore`` had when it learned of a recovery, without the files that the domain still has.
@@ -36,11 +37,9 @@ package struct SetAsideCopy: Sendable {
   /// Sets the folder with a store's objects aside, atomically. It gets a copy of the key, which the store may replace.
   static func create(from objects: String, in store: String) throws {
     let sealed = try LocalFile.readWholeIfSmall("\(store)/\(OfflineStore.keyFile)", limit: 1 << 12)
-    let key = try OfflineDescriptor("\(objects)/\(OfflineStore.keyFile)", O_RDWR | O_CREAT | O_TRUNC)
-    try key.write(sealed ?? [], at: 0)
-    try key.synchronize()
+    try LocalFile.Durable.write(sealed ?? [], to: "\(objects)/\(OfflineStore.keyFile)")
     try OfflineStore.rename(objects, to: self.folder((self.numbers(in: store).last ?? 0) &+ 1, in: store))
-    try OfflineDescriptor(store + "/.", O_RDONLY).synchronize()
+    try LocalFile.Durable.synchronize(directory: store)
   }
 
   static func removeAll(in store: String) throws {
@@ -127,7 +126,7 @@ package struct SetAsideCopy: Sendable {
         return (path, nil)
       } catch { return (path, error) }
     }
-    for folder in folders { try OfflineDescriptor(folder + "/.", O_RDONLY).synchronize() }
+    for folder in folders { try LocalFile.Durable.synchronize(directory: folder) }
     return results.sorted { $0.path < $1.path }
   }
 
