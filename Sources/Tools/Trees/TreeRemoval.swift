@@ -39,6 +39,8 @@ package struct TreeRemoval: Sendable {
   private let client: Client
   /// Whether to delete the contents of trashes, too.
   private let isPermanent: Bool
+  /// Whether to remove the top, or a directory below it, although its inode is lost.
+  private let removesLostNames: Bool
   private let taskCountMax: Int
   /// Returns the item in the trash; nil if the file was deleted.
   private let removeOne: @Sendable (Step) async throws -> TrashItem?
@@ -46,13 +48,12 @@ package struct TreeRemoval: Sendable {
   private let report: @Sendable (PathFailure) throws -> Void
 
   package init(
-    _ client: Client, isPermanent: Bool, taskCountMax: Int = 64,
+    _ client: Client, isPermanent: Bool, removesLostNames: Bool = true, taskCountMax: Int = 64,
     removeOne: @escaping @Sendable (Step) async throws -> TrashItem?,
     report: @escaping @Sendable (PathFailure) throws -> Void
   ) {
     (self.client, self.isPermanent, self.taskCountMax) = (client, isPermanent, taskCountMax)
-    self.removeOne = removeOne
-    self.report = report
+    (self.removesLostNames, self.removeOne, self.report) = (removesLostNames, removeOne, report)
   }
 
   package func run(_ path: RemotePath, directories: RemovableDirectories) async throws -> Outcome {
@@ -63,7 +64,7 @@ package struct TreeRemoval: Sendable {
       do {
         let info = try await self.client.stat(path.text, followsLink: false)
         if info.type == .credential { step.credential = info.id }
-      } catch let error as BlocktreeError where error.affectsOneFile {
+      } catch let error as BlocktreeError where error.affectsOneFile && self.removesLostNames {
         // The removal reports this error. Stop only if no process answers, to avoid waiting for a second timeout.
       }
       return .removed(try await self.removeOne(step))
@@ -101,6 +102,7 @@ package struct TreeRemoval: Sendable {
     do {
       for try await entry in self.client.list(path.text) { entries.append(entry) }
     } catch let error as BlocktreeError where error.reason == .dataLoss && error.metadata["part"] == "inode" {
+      guard self.removesLostNames else { throw error }
       // The name leads to no file, so only the name must be removed.
       return entries
     }
@@ -143,7 +145,9 @@ package struct TreeRemoval: Sendable {
     do {
       _ = try await self.removeOne(Step(path: directory, kind: .directory, withContents: true))
       return true
-    } catch let error as BlocktreeError where error.affectsOneFile {
+    } catch {
+      if (error as? BlocktreeError)?.affectsOneFile == true { return false }
+      try self.report(PathFailure(path: directory.text, error: error))
       return false
     }
   }

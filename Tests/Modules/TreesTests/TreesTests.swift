@@ -49,6 +49,17 @@ struct TreesTests {
         if case .removed = try await removal.run(tree, directories: .all) { Issue.record("A file has stayed.") }
         #expect(failures.withLock { $0 } == ["/t/a/kept: refused"])
         #expect(try await client.listPage("/t").entries.map(\.name) == ["a"])
+
+        // The trash refuses the tree as a whole, and the move of one part fails.
+        let inParts = TreeRemoval(client, isPermanent: false, removesLostNames: false) { step in
+          guard step.withContents else { return try await client.removeWithVersions(step.path.text, step.kind) }
+          if step.path.name == "a" { throw CommandFailure("failed") }
+          throw BlocktreeError(code: .failedPrecondition, reason: .notEmpty, message: "", metadata: ["trash": "parts"])
+        } report: { failure in
+          failures.withLock { $0.append(ErrorText.sentence(for: failure)) }
+        }
+        if case .incomplete = try await inParts.run(copy, directories: .all) { Issue.record("A file has stayed.") }
+        #expect(failures.withLock { $0 } == ["/t/a/kept: refused", "/copy/a: failed"])
       }
     }
   }

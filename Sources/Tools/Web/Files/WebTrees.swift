@@ -29,18 +29,25 @@ struct WebTrees: Sendable {
   /// Removes as much as possible, and returns the first failure.
   func remove(_ path: WebPath, isPermanent: Bool, progress: Jobs.Progress? = nil) async -> PathFailure? {
     let first = Mutex<PathFailure?>(nil)
-    let removal = TreeRemoval(self.client, isPermanent: isPermanent, taskCountMax: 16) { step in
-      if !isPermanent {
-        try await ShorteningRemoval(client: self.client).discard(step.path, step.kind, withContents: step.withContents)
-      } else if try await self.client.removeWithVersions(step.path.text, step.kind) != nil {
-        throw CommandFailure(TreeRemoval.keptDirectoryText)
+    let removal = TreeRemoval(self.client, isPermanent: isPermanent, removesLostNames: false, taskCountMax: 16) {
+      step in
+      do {
+        if !isPermanent {
+          try await ShorteningRemoval(client: self.client).discard(
+            step.path, step.kind, withContents: step.withContents)
+        } else if try await self.client.removeWithVersions(step.path.text, step.kind) != nil {
+          throw CommandFailure(TreeRemoval.keptDirectoryText)
+        }
+      } catch let error as BlocktreeError where error.reason == .notFound {
+        // Another client has removed it.
       }
       progress?.add()
       return nil
     } report: { failure in
       first.withLock { $0 = $0 ?? failure }
     }
-    do { _ = try await removal.run(RemotePath(text: path.text), directories: .all) } catch {
+    do { if case .removed = try await removal.run(RemotePath(text: path.text), directories: .all) { return nil } } catch
+    {
       let place: String = (error as? TreeRemoval.DelegatedDirectory)?.path.text ?? path.text
       return error as? PathFailure ?? PathFailure(path: place, error: error)
     }
