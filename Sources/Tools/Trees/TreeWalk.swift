@@ -1,7 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Visits directories in breadth-first order, several at a time.
+/// Visits the parts of a tree.
 package enum TreeWalk {
+  /// Visits one item at a time, in order. Only the items beside the current path are in memory.
+  ///
+  /// - Parameters:
+  ///   - enter: returns the items below an item.
+  ///   - leave: gets the item after these were visited, and their results.
+  package static func depthFirst<Item, Result>(
+    from start: Item, enter: (inout Item) async throws -> [Item], leave: (Item, [Result]) async throws -> Result
+  ) async throws -> Result {
+    var (item, results): (Item, [Result]) = (start, [])
+    for below in try await enter(&item) {
+      results.append(try await self.depthFirst(from: below, enter: enter, leave: leave))
+    }
+    return try await leave(item, results)
+  }
+
+  /// Visits directories in breadth-first order, several at a time.
+  ///
   /// - Parameters:
   ///   - visit: returns its findings in a directory, and the subdirectories to visit.
   ///   - continues: gets each finding, and returns whether to begin further visits.

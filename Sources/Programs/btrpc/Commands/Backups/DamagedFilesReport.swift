@@ -49,8 +49,9 @@ enum DamagedFilesReport {
 
   private static func paths(of files: Set<FileID>, _ client: Client) async throws -> [FileID: String] {
     var paths: [FileID: String] = [:]
-    var directories = [RemotePath(argument: "/")].compactMap(\.self)
-    while let directory = directories.popLast(), paths.count < files.count {
+    try await TreeWalk.depthFirst(from: RemotePath(text: "/")) { directory in
+      if paths.count == files.count { return [] }
+      var directories: [RemotePath] = []
       do {
         for try await entry in client.list(directory.text) {
           let path = directory.appending(entry.name)
@@ -60,6 +61,8 @@ enum DamagedFilesReport {
       } catch is BlocktreeError {
         // The caller may not list this directory, or it is damaged itself.
       }
+      return directories
+    } leave: { (_, _: [Void]) in
     }
     return paths
   }

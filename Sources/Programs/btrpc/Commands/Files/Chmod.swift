@@ -3,7 +3,6 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
-private import Synchronization
 
 /// `btrpc chmod`
 struct Chmod: ClientCommand {
@@ -104,51 +103,43 @@ struct AttributeChange {
     _ changes: @escaping @Sendable (FileInfo) -> AttributeChanges
   ) async throws {
     var array = JSONArrayWriter()
-    var isAllChanged = true
+    let hasFailed = LatchingFlag()
     try await forEach(paths) { path in
       let info = try await withErrorPath(path.text) { try await client.stat(path.text) }
-      if self.recursive, info.type == .directory, try await !self.changeContents(of: path, info, client, changes) {
-        isAllChanged = false
-      }
+      if self.recursive, info.type == .directory { try await self.changeBelow(path, info, client, changes, hasFailed) }
       // Change the directory itself last: the change may remove permissions that the rest needs.
       let changed = try await withErrorPath(path.text) { try await client.setAttributes(path.text, changes(info)) }
       if self.options.json { try array.append(FileJSON(path: path.text, info: changed)) }
     }
     if self.options.json { try array.finish() }
-    if !isAllChanged { throw ExitCode.failure }
+    if hasFailed.isSet { throw ExitCode.failure }
   }
 
-  /// Changes everything in a directory.
-  ///
-  /// - Parameter info: the directory's details, if known.
-  /// - Returns: false if a file could not be changed, which was reported.
-  private func changeContents(
-    of path: RemotePath, _ info: FileInfo?, _ client: Client,
-    _ changes: @escaping @Sendable (FileInfo) -> AttributeChanges
-  ) async throws -> Bool {
-    var entries: [DirectoryEntry] = []
-    let isListed = try await ContinueOnError.perform(path) {
-      // Owners who have removed their own permission to list a directory must first get it back through the new mode.
-      if let info, let mode = changes(info).mode, mode.rawValue & ~info.mode.rawValue & 0o500 != 0 {
-        try await client.setAttributes(path.text, changes(info))
+  /// Changes everything in a directory. Sets `hasFailed` if a file could not be changed, which was reported.
+  private func changeBelow(
+    _ path: RemotePath, _ info: FileInfo?, _ client: Client,
+    _ changes: @escaping @Sendable (FileInfo) -> AttributeChanges, _ hasFailed: LatchingFlag
+  ) async throws {
+    try await TreeWalk.depthFirst(from: (path: path, info: info, entries: [DirectoryEntry]())) { item in
+      let isListed = try await ContinueOnError.perform(item.path) {
+        // Owners who have removed their own permission to list a directory must first get it back.
+        if let info = item.info, let mode = changes(info).mode, mode.rawValue & ~info.mode.rawValue & 0o500 != 0 {
+          try await client.setAttributes(item.path.text, changes(info))
+        }
+        for try await entry in client.list(item.path.text, includesInfo: true) { item.entries.append(entry) }
       }
-      for try await entry in client.list(path.text, includesInfo: true) { entries.append(entry) }
-    }
-    let isAllChanged = Mutex(isListed)
-    for entry in entries where entry.type == .directory {
-      let isChanged = try await self.changeContents(of: path.appending(entry.name), entry.info, client, changes)
-      if !isChanged { isAllChanged.withLock { $0 = false } }
-    }
-    // Skip symbolic links, as elsewhere: their targets may be anywhere.
-    try await Parallel.forEach(entries.filter { $0.type != .symbolicLink }, limit: 64) { entry in
-      let path = path.appending(entry.name)
-      let isChanged = try await ContinueOnError.perform(path) {
-        let known = entry.info
-        let info = if let known { known } else { try await client.stat(path.text, followsLink: false) }
-        try await client.setAttributes(path.text, changes(info), followsLink: false)
+      if !isListed { hasFailed.set() }
+      return item.entries.filter { $0.type == .directory }.map { (item.path.appending($0.name), $0.info, []) }
+    } leave: { (item, _: [Void]) in
+      // Skip symbolic links, as elsewhere: their targets may be anywhere.
+      try await Parallel.forEach(item.entries.filter { $0.type != .symbolicLink }, limit: 64) { entry in
+        let path = item.path.appending(entry.name)
+        let isChanged = try await ContinueOnError.perform(path) {
+          let info = if let known = entry.info { known } else { try await client.stat(path.text, followsLink: false) }
+          try await client.setAttributes(path.text, changes(info), followsLink: false)
+        }
+        if !isChanged { hasFailed.set() }
       }
-      if !isChanged { isAllChanged.withLock { $0 = false } }
     }
-    return isAllChanged.withLock { $0 }
   }
 }

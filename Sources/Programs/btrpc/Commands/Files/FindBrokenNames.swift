@@ -33,7 +33,7 @@ struct FindBrokenNames: ClientCommand {
   func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
     let report = BrokenNamesReport(json: self.options.json)
-    try await TreeCheck(client: client, isRemoving: self.removesDanglingNames, report: report).run(path)
+    try await TreeCheck(client: client, removesDanglingNames: self.removesDanglingNames, report: report).run(path)
     guard try report.finish() else { throw ExitCode.failure }
   }
 }
@@ -134,19 +134,11 @@ private final class BrokenNamesReport: Sendable {
   }
 }
 
-/// Checks a directory tree. Several directories are listed in parallel, with one page of each in memory. No queue is
-/// necessary: a task that finds a directory while no helper is free checks that directory before it continues.
-private final class TreeCheck: Sendable {
-  private let client: Client
-  private let removesDanglingNames: Bool
-  private let report: BrokenNamesReport
-  private let availableTaskCount = Mutex(15)
-
-  init(client: Client, isRemoving: Bool, report: BrokenNamesReport) {
-    self.client = client
-    self.removesDanglingNames = isRemoving
-    self.report = report
-  }
+/// Checks a directory tree. Several directories are listed in parallel.
+private struct TreeCheck: Sendable {
+  let client: Client
+  let removesDanglingNames: Bool
+  let report: BrokenNamesReport
 
   func run(_ path: RemotePath) async throws {
     self.report.countName()
@@ -157,38 +149,20 @@ private final class TreeCheck: Sendable {
       guard error.reason == .dataLoss else { throw PathFailure(path: path.text, error: error) }
       return try await self.reportProblem(error, at: path, nil)
     }
-    if type == .directory { try await self.checkDirectory(path, isStart: true) }
-  }
-
-  private func reserveTask() -> Bool {
-    self.availableTaskCount.withLock { count in
-      guard count > 0 else { return false }
-      count -= 1
-      return true
-    }
-  }
-
-  private func checkDirectory(_ path: RemotePath, isStart: Bool = false) async throws {
-    try await withThrowingDiscardingTaskGroup { group in
-      // A failure here must not cancel the checks of directories further down.
+    guard type == .directory else { return }
+    _ = try await TreeWalk.run(from: path, directoryCountMax: .max) { directory in
+      var below: [RemotePath] = []
       do {
-        for try await entry in self.client.list(path.text, includesInfo: true) {
+        for try await entry in self.client.list(directory.text, includesInfo: true) {
           self.report.countName()
-          let place = path.appending(entry.name)
-          guard try await self.checkLeadsToFile(entry, at: place), entry.type == .directory else { continue }
-          guard self.reserveTask() else {
-            try await self.checkDirectory(place)
-            continue
-          }
-          group.addTask {
-            defer { self.availableTaskCount.withLock { $0 += 1 } }
-            try await self.checkDirectory(place)
-          }
+          let place = directory.appending(entry.name)
+          if try await self.checkLeadsToFile(entry, at: place), entry.type == .directory { below.append(place) }
         }
       } catch let error as BlocktreeError {
-        if isStart, error.reason == .permissionDenied { throw PathFailure(path: path.text, error: error) }
-        try await self.reportProblem(error, at: path, nil)
+        if directory == path, error.reason == .permissionDenied { throw PathFailure(path: path.text, error: error) }
+        try await self.reportProblem(error, at: directory, nil)
       }
+      return ((), below)
     }
   }
 

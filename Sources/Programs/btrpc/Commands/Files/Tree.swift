@@ -41,85 +41,66 @@ struct TreeCommand: ClientCommand {
     var children: [Node]?
   }
 
-  private struct Counts {
-    var directories = 0
-    var files = 0
+  private struct Item {
+    let path: RemotePath
+    let type: FileType
+    var node: Node
+    var level: Int = 0
+    /// The start of the item's own line, and of the lines below it.
+    var prefix: (own: String, below: String) = ("", "")
   }
 
   func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
     let info = try await withErrorPath(path.text) { try await client.stat(path.text) }
-    if self.options.json {
-      var node = Node(name: path.text, type: info.type.description, size: info.size)
-      if info.type == .directory { try await self.fill(&node, path, client, level: 1) }
-      return try JSONOutput.print(node)
+    let top = Item(path: path, type: info.type, node: Node(name: path.text, type: "\(info.type)", size: info.size))
+    var (directories, files) = (0, 0)
+    let tree: Node = try await TreeWalk.depthFirst(from: top) { item in
+      if !self.options.json { try CommandOutput.printLine(await self.line(item, client)) }
+      if item.level > 0 { if item.type == .directory { directories += 1 } else { files += 1 } }
+      return item.type == .directory && item.level < self.depth ?? .max ? try await self.list(&item, client) : []
+    } leave: { (item, children: [Node]) in
+      var node = item.node
+      if self.options.json { node.children? = children }
+      return node
     }
-    try CommandOutput.printLine(path.text)
-    var counts = Counts()
-    if info.type == .directory { try await self.printDirectory(path, client, prefix: "", level: 1, &counts) }
+    if self.options.json { return try JSONOutput.print(tree) }
     try CommandOutput.printLine("")
     try CommandOutput.printLine(
-      Self.count(counts.directories, "directory", "directories") + ", " + Self.count(counts.files, "file", "files"))
+      "\(directories) \(directories == 1 ? "directory" : "directories"), \(files) \(files == 1 ? "file" : "files")")
   }
 
-  private static func count(_ number: Int, _ one: String, _ many: String) -> String {
-    "\(number) \(number == 1 ? one : many)"
+  private func line(_ item: Item, _ client: Client) async -> String {
+    if item.level == 0 { return item.path.text }
+    var text = Terminal.escaped(item.node.name)
+    if self.sizes, let size = item.node.size { text = "[\(Format.size(size))] \(text)" }
+    if item.type == .symbolicLink, let target = try? await client.readSymbolicLink(item.path.text) {
+      text += " -> \(Terminal.escaped(target))"
+    }
+    return item.prefix.own + text
   }
 
-  private func entries(_ path: RemotePath, _ client: Client) async throws -> [DirectoryEntry] {
+  /// The items in a directory. If a subdirectory cannot be read, the error appears in their place.
+  private func list(_ item: inout Item, _ client: Client) async throws -> [Item] {
     var entries: [DirectoryEntry] = []
-    for try await entry in client.list(path.text, includesInfo: self.sizes || self.options.json) {
-      if !self.directoriesOnly || entry.type == .directory { entries.append(entry) }
-    }
-    return entries.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
-  }
-
-  /// Prints everything below a directory. If a directory cannot be read, prints the error in its place, and continues.
-  private func printDirectory(
-    _ path: RemotePath, _ client: Client, prefix: String, level: Int, _ counts: inout Counts
-  ) async throws {
-    let entries: [DirectoryEntry]
+    let prefix: String = item.prefix.below
+    item.node.children = []
     do {
-      entries = try await self.entries(path, client)
-    } catch let error as BlocktreeError where level > 1 && error.code != .unavailable {
-      return try CommandOutput.printLine("\(prefix)└── [\(ErrorText.sentence(for: error))]")
+      for try await entry in client.list(item.path.text, includesInfo: self.sizes || self.options.json) {
+        if !self.directoriesOnly || entry.type == .directory { entries.append(entry) }
+      }
+    } catch let error as BlocktreeError where item.level > 0 && error.code != .unavailable {
+      item.node.error = error.reason?.rawValue ?? error.code.description
+      if !self.options.json { try CommandOutput.printLine("\(prefix)└── [\(ErrorText.sentence(for: error))]") }
+      return []
     } catch {
-      throw PathFailure(path: path.text, error: error)
+      throw self.options.json ? error : PathFailure(path: item.path.text, error: error)
     }
-    for (index, entry) in entries.enumerated() {
-      let isLast = index == entries.count - 1
-      let child = path.appending(entry.name)
-      var text = Terminal.escaped(entry.name)
-      if self.sizes, let info = entry.info { text = "[\(Format.size(info.size))] \(text)" }
-      if entry.type == .symbolicLink, let target = try? await client.readSymbolicLink(child.text) {
-        text += " -> \(Terminal.escaped(target))"
-      }
-      try CommandOutput.printLine("\(prefix)\(isLast ? "└── " : "├── ")\(text)")
-      guard entry.type == .directory else {
-        counts.files += 1
-        continue
-      }
-      counts.directories += 1
-      if self.depth.map({ level < $0 }) ?? true {
-        try await self.printDirectory(
-          child, client, prefix: prefix + (isLast ? "    " : "│   "), level: level + 1, &counts)
-      }
+    return entries.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }.enumerated().map { index, entry in
+      Item(
+        path: item.path.appending(entry.name), type: entry.type,
+        node: Node(name: entry.name, type: "\(entry.type)", size: entry.info?.size), level: item.level + 1,
+        prefix: index == entries.count - 1 ? ("\(prefix)└── ", "\(prefix)    ") : ("\(prefix)├── ", "\(prefix)│   "))
     }
-  }
-
-  private func fill(_ node: inout Node, _ path: RemotePath, _ client: Client, level: Int) async throws {
-    var children: [Node] = []
-    do {
-      for entry in try await self.entries(path, client) {
-        var child = Node(name: entry.name, type: entry.type.description, size: entry.info?.size)
-        if entry.type == .directory, self.depth.map({ level < $0 }) ?? true {
-          try await self.fill(&child, path.appending(entry.name), client, level: level + 1)
-        }
-        children.append(child)
-      }
-    } catch let error as BlocktreeError where level > 1 && error.code != .unavailable {
-      node.error = error.reason?.rawValue ?? error.code.description
-    }
-    node.children = children
   }
 }
