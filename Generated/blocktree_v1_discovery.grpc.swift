@@ -110,6 +110,9 @@ extension Blocktree_V1_DiscoveryService {
         /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
         /// > path.
         /// > 
+        /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
         /// > - processes, about their own directories and those above;
@@ -205,6 +208,9 @@ extension Blocktree_V1_DiscoveryService {
         /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
         /// > path.
         /// > 
+        /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
         /// > - processes, about their own directories and those above;
@@ -297,6 +303,9 @@ extension Blocktree_V1_DiscoveryService {
         /// >
         /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
         /// > path.
+        /// > 
+        /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -515,6 +524,9 @@ extension Blocktree_V1_DiscoveryService {
         /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
         /// > path.
         /// > 
+        /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
         /// > - processes, about their own directories and those above;
@@ -632,6 +644,9 @@ extension Blocktree_V1_DiscoveryService {
         /// >
         /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
         /// > path.
+        /// > 
+        /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -761,6 +776,9 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
     /// > path.
     /// > 
+    /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+    /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+    /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
     /// > - processes, about their own directories and those above;
@@ -872,6 +890,9 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// >
     /// > Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
     /// > path.
+    /// > 
+    /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
+    /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;

@@ -148,7 +148,8 @@ public nonisolated struct Blocktree_V1_FoundProcesses: Sendable {
   /// How long the client may cache this answer, in milliseconds, even if there are no processes.
   public var lifetimeMs: UInt32 = 0
 
-  /// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached.
+  /// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or
+  /// a process did not say which programs are attached to it.
   public var isStale: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -165,7 +166,7 @@ public nonisolated struct Blocktree_V1_FoundProcess: Sendable {
   /// The path of its credential file.
   public var path: String = String()
 
-  /// The services that it hosts.
+  /// The services that its credential names. Those of attached programs are not listed; see `RelayService.ListHosts`.
   public var services: [String] = []
 
   /// The addresses that it has published, as "host:port". At most 16.

@@ -225,6 +225,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case drainRefused // = 51
 
   /// NOT_FOUND: no program at the answering process hosts the service. Other processes of the directory may host it.
+  /// With the metadata "unreachable": the path of a member that could not be asked.
   case noSuchService // = 52
 
   /// RESOURCE_EXHAUSTED: too many messages are waiting for the program. Retry later. Metadata: "retry_delay_ms".

@@ -87,13 +87,41 @@ public enum Blocktree_V1_RelayService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ListHosts" metadata.
+        public enum ListHosts: Sendable {
+            /// Request type for "ListHosts".
+            public typealias Input = Blocktree_V1_ListHostsRequest
+            /// Response type for "ListHosts".
+            public typealias Output = Blocktree_V1_ListHostsResponse
+            /// Descriptor for "ListHosts".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.RelayService"),
+                method: "ListHosts",
+                type: .unary
+            )
+        }
+        /// Namespace for "Forward" metadata.
+        public enum Forward: Sendable {
+            /// Request type for "Forward".
+            public typealias Input = Blocktree_V1_ForwardRequest
+            /// Response type for "Forward".
+            public typealias Output = Blocktree_V1_ForwardResponse
+            /// Descriptor for "Forward".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.RelayService"),
+                method: "Forward",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "blocktree.v1.RelayService" service.
         public static let descriptors: [GRPCCore.MethodDescriptor] = [
             Call.descriptor,
             Send.descriptor,
             Session.descriptor,
             Attach.descriptor,
-            WatchActors.descriptor
+            WatchActors.descriptor,
+            ListHosts.descriptor,
+            Forward.descriptor
         ]
     }
 }
@@ -141,6 +169,10 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
+        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+        /// > messages nor get forwarded ones.
+        /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
         ///
@@ -187,7 +219,7 @@ extension Blocktree_V1_RelayService {
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
         /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-        /// > order in which they are available. Messages to one program are delivered in order.
+        /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         ///
@@ -250,6 +282,52 @@ extension Blocktree_V1_RelayService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchActorsRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchActorsResponse>
+
+        /// Handle the "ListHosts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > 
+        /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+        /// > `DiscoveryService.Find` answers about the directory.
+        /// > 
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+        /// > PARENT_UNREACHABLE.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ListHostsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ListHostsResponse` messages.
+        func listHosts(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListHostsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListHostsResponse>
+
+        /// Handle the "Forward" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > 
+        /// > Errors: as for Call.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ForwardRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ForwardResponse` messages.
+        func forward(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ForwardRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ForwardResponse>
     }
 
     /// Service protocol for the "blocktree.v1.RelayService" service.
@@ -280,6 +358,10 @@ extension Blocktree_V1_RelayService {
         /// >
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
+        /// > 
+        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+        /// > messages nor get forwarded ones.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -327,7 +409,7 @@ extension Blocktree_V1_RelayService {
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
         /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-        /// > order in which they are available. Messages to one program are delivered in order.
+        /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         ///
@@ -390,6 +472,52 @@ extension Blocktree_V1_RelayService {
             request: GRPCCore.ServerRequest<Blocktree_V1_WatchActorsRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WatchActorsResponse>
+
+        /// Handle the "ListHosts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > 
+        /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+        /// > `DiscoveryService.Find` answers about the directory.
+        /// > 
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+        /// > PARENT_UNREACHABLE.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ListHostsResponse` message.
+        func listHosts(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ListHostsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListHostsResponse>
+
+        /// Handle the "Forward" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > 
+        /// > Errors: as for Call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ForwardResponse` message.
+        func forward(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ForwardRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ForwardResponse>
     }
 
     /// Simple service protocol for the "blocktree.v1.RelayService" service.
@@ -418,6 +546,10 @@ extension Blocktree_V1_RelayService {
         /// >
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
+        /// > 
+        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+        /// > messages nor get forwarded ones.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -465,7 +597,7 @@ extension Blocktree_V1_RelayService {
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
         /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-        /// > order in which they are available. Messages to one program are delivered in order.
+        /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         ///
@@ -530,6 +662,52 @@ extension Blocktree_V1_RelayService {
             request: Blocktree_V1_WatchActorsRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_WatchActorsResponse
+
+        /// Handle the "ListHosts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > 
+        /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+        /// > `DiscoveryService.Find` answers about the directory.
+        /// > 
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+        /// > PARENT_UNREACHABLE.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ListHostsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ListHostsResponse` to respond with.
+        func listHosts(
+            request: Blocktree_V1_ListHostsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ListHostsResponse
+
+        /// Handle the "Forward" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > 
+        /// > Errors: as for Call.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ForwardRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ForwardResponse` to respond with.
+        func forward(
+            request: Blocktree_V1_ForwardRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ForwardResponse
     }
 }
 
@@ -592,6 +770,28 @@ extension Blocktree_V1_RelayService.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Blocktree_V1_RelayService.Method.ListHosts.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListHostsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListHostsResponse>(),
+            handler: { request, context in
+                try await self.listHosts(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_RelayService.Method.Forward.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ForwardRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ForwardResponse>(),
+            handler: { request, context in
+                try await self.forward(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -625,6 +825,28 @@ extension Blocktree_V1_RelayService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchActorsResponse> {
         let response = try await self.watchActors(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func listHosts(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListHostsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListHostsResponse> {
+        let response = try await self.listHosts(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func forward(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ForwardRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ForwardResponse> {
+        let response = try await self.forward(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -707,6 +929,32 @@ extension Blocktree_V1_RelayService.SimpleServiceProtocol {
             metadata: [:]
         )
     }
+
+    public func listHosts(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ListHostsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListHostsResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ListHostsResponse>(
+            message: try await self.listHosts(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func forward(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ForwardRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ForwardResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ForwardResponse>(
+            message: try await self.forward(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
 }
 
 // MARK: blocktree.v1.RelayService (client)
@@ -738,6 +986,10 @@ extension Blocktree_V1_RelayService {
         /// >
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
+        /// > 
+        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+        /// > messages nor get forwarded ones.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -795,7 +1047,7 @@ extension Blocktree_V1_RelayService {
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
         /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-        /// > order in which they are available. Messages to one program are delivered in order.
+        /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         ///
@@ -873,6 +1125,62 @@ extension Blocktree_V1_RelayService {
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WatchActorsResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
+
+        /// Call the "ListHosts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > 
+        /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+        /// > `DiscoveryService.Find` answers about the directory.
+        /// > 
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+        /// > PARENT_UNREACHABLE.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ListHostsRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ListHostsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listHosts<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ListHostsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ListHostsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListHostsResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListHostsResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Forward" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > 
+        /// > Errors: as for Call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ForwardRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ForwardResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func forward<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ForwardRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ForwardRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ForwardResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ForwardResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
     }
 
     /// Generated client for the "blocktree.v1.RelayService" service.
@@ -911,6 +1219,10 @@ extension Blocktree_V1_RelayService {
         /// >
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
+        /// > 
+        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+        /// > messages nor get forwarded ones.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -990,7 +1302,7 @@ extension Blocktree_V1_RelayService {
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
         /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-        /// > order in which they are available. Messages to one program are delivered in order.
+        /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         ///
@@ -1097,6 +1409,84 @@ extension Blocktree_V1_RelayService {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "ListHosts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > 
+        /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+        /// > `DiscoveryService.Find` answers about the directory.
+        /// > 
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+        /// > PARENT_UNREACHABLE.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ListHostsRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ListHostsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func listHosts<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ListHostsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ListHostsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListHostsResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListHostsResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_RelayService.Method.ListHosts.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Forward" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > 
+        /// > Errors: as for Call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ForwardRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ForwardResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func forward<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ForwardRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ForwardRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ForwardResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ForwardResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_RelayService.Method.Forward.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1109,6 +1499,10 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// >
     /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
     /// > service, the one with the fewest waiting messages gets it.
+    /// > 
+    /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+    /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+    /// > messages nor get forwarded ones.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -1178,7 +1572,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
     /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-    /// > order in which they are available. Messages to one program are delivered in order.
+    /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
     /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
     ///
@@ -1270,6 +1664,74 @@ extension Blocktree_V1_RelayService.ClientProtocol {
             onResponse: handleResponse
         )
     }
+
+    /// Call the "ListHosts" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+    /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+    /// > 
+    /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+    /// > `DiscoveryService.Find` answers about the directory.
+    /// > 
+    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+    /// > PARENT_UNREACHABLE.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func listHosts<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ListHostsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListHostsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listHosts(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListHostsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListHostsResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Forward" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+    /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+    /// > 
+    /// > Errors: as for Call.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func forward<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ForwardRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ForwardResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.forward(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ForwardRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ForwardResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
 }
 
 // Helpers providing sugared APIs for 'ClientProtocol' methods.
@@ -1281,6 +1743,10 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// >
     /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
     /// > service, the one with the fewest waiting messages gets it.
+    /// > 
+    /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+    /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+    /// > messages nor get forwarded ones.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -1358,7 +1824,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
     /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-    /// > order in which they are available. Messages to one program are delivered in order.
+    /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
     /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
     ///
@@ -1459,6 +1925,82 @@ extension Blocktree_V1_RelayService.ClientProtocol {
             metadata: metadata
         )
         return try await self.watchActors(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListHosts" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+    /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+    /// > 
+    /// > Every principal may ask for one service by its name. The list of all services is for the callers that
+    /// > `DiscoveryService.Find` answers about the directory.
+    /// > 
+    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+    /// > PARENT_UNREACHABLE.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func listHosts<Result>(
+        _ message: Blocktree_V1_ListHostsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListHostsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ListHostsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listHosts(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Forward" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+    /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+    /// > 
+    /// > Errors: as for Call.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func forward<Result>(
+        _ message: Blocktree_V1_ForwardRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ForwardResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ForwardRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.forward(
             request: request,
             options: options,
             onResponse: handleResponse

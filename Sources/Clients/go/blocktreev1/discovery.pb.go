@@ -237,7 +237,8 @@ type FoundProcesses struct {
 	Processes []*FoundProcess `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
 	// How long the client may cache this answer, in milliseconds, even if there are no processes.
 	LifetimeMs uint32 `protobuf:"varint,3,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`
-	// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached.
+	// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or
+	// a process did not say which programs are attached to it.
 	IsStale bool `protobuf:"varint,4,opt,name=is_stale,json=isStale,proto3" json:"is_stale,omitempty"`
 }
 
@@ -309,7 +310,7 @@ type FoundProcess struct {
 
 	// The path of its credential file.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// The services that it hosts.
+	// The services that its credential names. Those of attached programs are not listed; see `RelayService.ListHosts`.
 	Services []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
 	// The addresses that it has published, as "host:port". At most 16.
 	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`

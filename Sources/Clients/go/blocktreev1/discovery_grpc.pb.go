@@ -20,6 +20,9 @@ type DiscoveryServiceClient interface {
 	// Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
 	// path.
 	//
+	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
+	// Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;
 	// - processes, about their own directories and those above;
@@ -87,6 +90,9 @@ func (c *discoveryServiceClient) ListRoutes(ctx context.Context, in *ListRoutesR
 type DiscoveryServiceServer interface {
 	// Finds processes that host a service, either directly in a directory, or in the nearest directory at or above a
 	// path.
+	//
+	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
+	// Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;

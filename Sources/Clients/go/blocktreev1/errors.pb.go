@@ -170,6 +170,7 @@ const (
 	// - FINISHING: the drain can only be completed.
 	Reason_REASON_DRAIN_REFUSED Reason = 51
 	// NOT_FOUND: no program at the answering process hosts the service. Other processes of the directory may host it.
+	// With the metadata "unreachable": the path of a member that could not be asked.
 	Reason_REASON_NO_SUCH_SERVICE Reason = 52
 	// RESOURCE_EXHAUSTED: too many messages are waiting for the program. Retry later. Metadata: "retry_delay_ms".
 	Reason_REASON_MAILBOX_FULL Reason = 53

@@ -19,6 +19,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// How a hosted service is called.
+type ServiceKind int32
+
+const (
+	// Not set.
+	ServiceKind_SERVICE_KIND_UNSPECIFIED ServiceKind = 0
+	// With messages.
+	ServiceKind_SERVICE_KIND_MESSAGES ServiceKind = 1
+	// With the calls of an exposed gRPC server.
+	ServiceKind_SERVICE_KIND_GRPC ServiceKind = 2
+)
+
+// Enum value maps for ServiceKind.
+var (
+	ServiceKind_name = map[int32]string{
+		0: "SERVICE_KIND_UNSPECIFIED",
+		1: "SERVICE_KIND_MESSAGES",
+		2: "SERVICE_KIND_GRPC",
+	}
+	ServiceKind_value = map[string]int32{
+		"SERVICE_KIND_UNSPECIFIED": 0,
+		"SERVICE_KIND_MESSAGES":    1,
+		"SERVICE_KIND_GRPC":        2,
+	}
+)
+
+func (x ServiceKind) Enum() *ServiceKind {
+	p := new(ServiceKind)
+	*p = x
+	return p
+}
+
+func (x ServiceKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ServiceKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_blocktree_v1_message_proto_enumTypes[0].Descriptor()
+}
+
+func (ServiceKind) Type() protoreflect.EnumType {
+	return &file_blocktree_v1_message_proto_enumTypes[0]
+}
+
+func (x ServiceKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ServiceKind.Descriptor instead.
+func (ServiceKind) EnumDescriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{0}
+}
+
 // The content of a message.
 type Payload struct {
 	state         protoimpl.MessageState
@@ -153,7 +206,8 @@ type CallRequest struct {
 	// How long to wait for the reply, in milliseconds, at most 600,000; 0 for 10 seconds. The program is told the
 	// remaining time.
 	TimeoutMs uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// The address of one program, instead of scope and service.
+	// The address of one program, instead of scope and service. Together with both, the program gets the message as one
+	// to that service; the error is NO_SUCH_ACTOR if it does not host the service.
 	Actor string `protobuf:"bytes,5,opt,name=actor,proto3" json:"actor,omitempty"`
 	// More about the sender. Optional.
 	Origin *Origin `protobuf:"bytes,6,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -1574,6 +1628,333 @@ func (x *WatchActorsResponse) GetEnded() []string {
 	return nil
 }
 
+// Asks for the programs that host services.
+type ListHostsRequest struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// As in CallRequest.
+	Scope string `protobuf:"bytes,1,opt,name=scope,proto3" json:"scope,omitempty"`
+	// The name of a service. Empty for all services.
+	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	// Whether to list only the programs at the answering process, which then asks no other process.
+	IsLocal bool `protobuf:"varint,3,opt,name=is_local,json=isLocal,proto3" json:"is_local,omitempty"`
+}
+
+func (x *ListHostsRequest) Reset() {
+	*x = ListHostsRequest{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_message_proto_msgTypes[21]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *ListHostsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostsRequest) ProtoMessage() {}
+
+func (x *ListHostsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_message_proto_msgTypes[21]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostsRequest.ProtoReflect.Descriptor instead.
+func (*ListHostsRequest) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ListHostsRequest) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+func (x *ListHostsRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ListHostsRequest) GetIsLocal() bool {
+	if x != nil {
+		return x.IsLocal
+	}
+	return false
+}
+
+// Answers ListHosts.
+type ListHostsResponse struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// One entry for each service of each program, sorted by service, process and actor. At most 1 MiB.
+	Hosts []*ServiceHost `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// The paths of the directory's processes whose programs may be missing: they did not answer within two seconds, do
+	// not know this call, or their programs exceed the size of the list. Sorted; at most 256.
+	UnlistedProcesses []string `protobuf:"bytes,2,rep,name=unlisted_processes,json=unlistedProcesses,proto3" json:"unlisted_processes,omitempty"`
+}
+
+func (x *ListHostsResponse) Reset() {
+	*x = ListHostsResponse{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_message_proto_msgTypes[22]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *ListHostsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostsResponse) ProtoMessage() {}
+
+func (x *ListHostsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_message_proto_msgTypes[22]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostsResponse.ProtoReflect.Descriptor instead.
+func (*ListHostsResponse) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ListHostsResponse) GetHosts() []*ServiceHost {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *ListHostsResponse) GetUnlistedProcesses() []string {
+	if x != nil {
+		return x.UnlistedProcesses
+	}
+	return nil
+}
+
+// A program that hosts a service.
+type ServiceHost struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// The name of the service.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// How the service is called.
+	Kind ServiceKind `protobuf:"varint,2,opt,name=kind,proto3,enum=blocktree.v1.ServiceKind" json:"kind,omitempty"`
+	// The path of the process that the program is attached to.
+	Process string `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
+	// The address of the program, as in `Registered.actor`. Empty for an exposed gRPC server.
+	Actor string `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
+}
+
+func (x *ServiceHost) Reset() {
+	*x = ServiceHost{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_message_proto_msgTypes[23]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *ServiceHost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceHost) ProtoMessage() {}
+
+func (x *ServiceHost) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_message_proto_msgTypes[23]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceHost.ProtoReflect.Descriptor instead.
+func (*ServiceHost) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ServiceHost) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ServiceHost) GetKind() ServiceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ServiceKind_SERVICE_KIND_UNSPECIFIED
+}
+
+func (x *ServiceHost) GetProcess() string {
+	if x != nil {
+		return x.Process
+	}
+	return ""
+}
+
+func (x *ServiceHost) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+// A message that one member passes to another.
+type ForwardRequest struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// The path of the sender, whose certificate the forwarding member has verified.
+	Sender string `protobuf:"bytes,1,opt,name=sender,proto3" json:"sender,omitempty"`
+	// Whether the sender may use the capacity that is reserved for the owner of the root directory.
+	MayUseReserve bool `protobuf:"varint,2,opt,name=may_use_reserve,json=mayUseReserve,proto3" json:"may_use_reserve,omitempty"`
+	// The message, with its remaining time. Without `is_call`, the fields have the meaning of those in SendRequest.
+	Message *CallRequest `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// Whether the sender wants a reply.
+	IsCall bool `protobuf:"varint,4,opt,name=is_call,json=isCall,proto3" json:"is_call,omitempty"`
+}
+
+func (x *ForwardRequest) Reset() {
+	*x = ForwardRequest{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_message_proto_msgTypes[24]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *ForwardRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardRequest) ProtoMessage() {}
+
+func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_message_proto_msgTypes[24]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
+func (*ForwardRequest) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ForwardRequest) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *ForwardRequest) GetMayUseReserve() bool {
+	if x != nil {
+		return x.MayUseReserve
+	}
+	return false
+}
+
+func (x *ForwardRequest) GetMessage() *CallRequest {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *ForwardRequest) GetIsCall() bool {
+	if x != nil {
+		return x.IsCall
+	}
+	return false
+}
+
+// Answers Forward.
+type ForwardResponse struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// The program's reply. Empty if the sender wants none.
+	Payload *Payload `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"`
+}
+
+func (x *ForwardResponse) Reset() {
+	*x = ForwardResponse{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_message_proto_msgTypes[25]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *ForwardResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardResponse) ProtoMessage() {}
+
+func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_message_proto_msgTypes[25]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
+func (*ForwardResponse) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_message_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ForwardResponse) GetPayload() *Payload {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
 var File_blocktree_v1_message_proto protoreflect.FileDescriptor
 
 var file_blocktree_v1_message_proto_rawDesc = []byte{
@@ -1748,33 +2129,84 @@ var file_blocktree_v1_message_proto_rawDesc = []byte{
 	0x02, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x06, 0x77, 0x61, 0x69, 0x74, 0x4d, 0x73, 0x22, 0x2b, 0x0a,
 	0x13, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41, 0x63, 0x74, 0x6f, 0x72, 0x73, 0x52, 0x65, 0x73, 0x70,
 	0x6f, 0x6e, 0x73, 0x65, 0x12, 0x14, 0x0a, 0x05, 0x65, 0x6e, 0x64, 0x65, 0x64, 0x18, 0x01, 0x20,
-	0x03, 0x28, 0x09, 0x52, 0x05, 0x65, 0x6e, 0x64, 0x65, 0x64, 0x32, 0x8d, 0x03, 0x0a, 0x0c, 0x52,
-	0x65, 0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x12, 0x3d, 0x0a, 0x04, 0x43,
-	0x61, 0x6c, 0x6c, 0x12, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
-	0x76, 0x31, 0x2e, 0x43, 0x61, 0x6c, 0x6c, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x1a,
-	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x43, 0x61,
-	0x6c, 0x6c, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x3d, 0x0a, 0x04, 0x53, 0x65,
-	0x6e, 0x64, 0x12, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76,
-	0x31, 0x2e, 0x53, 0x65, 0x6e, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x1a, 0x2e,
-	0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x53, 0x65, 0x6e,
-	0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x62, 0x0a, 0x07, 0x53, 0x65, 0x73,
-	0x73, 0x69, 0x6f, 0x6e, 0x12, 0x28, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
-	0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65,
-	0x53, 0x65, 0x73, 0x73, 0x69, 0x6f, 0x6e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x29,
-	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65,
-	0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x53, 0x65, 0x73, 0x73, 0x69, 0x6f,
-	0x6e, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x28, 0x01, 0x30, 0x01, 0x12, 0x47, 0x0a,
-	0x06, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x12, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
-	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x52, 0x65, 0x71,
-	0x75, 0x65, 0x73, 0x74, 0x1a, 0x1c, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
-	0x2e, 0x76, 0x31, 0x2e, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e,
-	0x73, 0x65, 0x28, 0x01, 0x30, 0x01, 0x12, 0x52, 0x0a, 0x0b, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41,
-	0x63, 0x74, 0x6f, 0x72, 0x73, 0x12, 0x20, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
-	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41, 0x63, 0x74, 0x6f, 0x72, 0x73,
-	0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x21, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
-	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41, 0x63, 0x74, 0x6f,
-	0x72, 0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x62, 0x06, 0x70, 0x72, 0x6f, 0x74,
-	0x6f, 0x33,
+	0x03, 0x28, 0x09, 0x52, 0x05, 0x65, 0x6e, 0x64, 0x65, 0x64, 0x22, 0x5d, 0x0a, 0x10, 0x4c, 0x69,
+	0x73, 0x74, 0x48, 0x6f, 0x73, 0x74, 0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x14,
+	0x0a, 0x05, 0x73, 0x63, 0x6f, 0x70, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x05, 0x73,
+	0x63, 0x6f, 0x70, 0x65, 0x12, 0x18, 0x0a, 0x07, 0x73, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x18,
+	0x02, 0x20, 0x01, 0x28, 0x09, 0x52, 0x07, 0x73, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x12, 0x19,
+	0x0a, 0x08, 0x69, 0x73, 0x5f, 0x6c, 0x6f, 0x63, 0x61, 0x6c, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08,
+	0x52, 0x07, 0x69, 0x73, 0x4c, 0x6f, 0x63, 0x61, 0x6c, 0x22, 0x73, 0x0a, 0x11, 0x4c, 0x69, 0x73,
+	0x74, 0x48, 0x6f, 0x73, 0x74, 0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2f,
+	0x0a, 0x05, 0x68, 0x6f, 0x73, 0x74, 0x73, 0x18, 0x01, 0x20, 0x03, 0x28, 0x0b, 0x32, 0x19, 0x2e,
+	0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x53, 0x65, 0x72,
+	0x76, 0x69, 0x63, 0x65, 0x48, 0x6f, 0x73, 0x74, 0x52, 0x05, 0x68, 0x6f, 0x73, 0x74, 0x73, 0x12,
+	0x2d, 0x0a, 0x12, 0x75, 0x6e, 0x6c, 0x69, 0x73, 0x74, 0x65, 0x64, 0x5f, 0x70, 0x72, 0x6f, 0x63,
+	0x65, 0x73, 0x73, 0x65, 0x73, 0x18, 0x02, 0x20, 0x03, 0x28, 0x09, 0x52, 0x11, 0x75, 0x6e, 0x6c,
+	0x69, 0x73, 0x74, 0x65, 0x64, 0x50, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x65, 0x73, 0x22, 0x86,
+	0x01, 0x0a, 0x0b, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x48, 0x6f, 0x73, 0x74, 0x12, 0x18,
+	0x0a, 0x07, 0x73, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52,
+	0x07, 0x73, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x12, 0x2d, 0x0a, 0x04, 0x6b, 0x69, 0x6e, 0x64,
+	0x18, 0x02, 0x20, 0x01, 0x28, 0x0e, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4b, 0x69, 0x6e,
+	0x64, 0x52, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x12, 0x18, 0x0a, 0x07, 0x70, 0x72, 0x6f, 0x63, 0x65,
+	0x73, 0x73, 0x18, 0x03, 0x20, 0x01, 0x28, 0x09, 0x52, 0x07, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73,
+	0x73, 0x12, 0x14, 0x0a, 0x05, 0x61, 0x63, 0x74, 0x6f, 0x72, 0x18, 0x04, 0x20, 0x01, 0x28, 0x09,
+	0x52, 0x05, 0x61, 0x63, 0x74, 0x6f, 0x72, 0x22, 0x9e, 0x01, 0x0a, 0x0e, 0x46, 0x6f, 0x72, 0x77,
+	0x61, 0x72, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x16, 0x0a, 0x06, 0x73, 0x65,
+	0x6e, 0x64, 0x65, 0x72, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x06, 0x73, 0x65, 0x6e, 0x64,
+	0x65, 0x72, 0x12, 0x26, 0x0a, 0x0f, 0x6d, 0x61, 0x79, 0x5f, 0x75, 0x73, 0x65, 0x5f, 0x72, 0x65,
+	0x73, 0x65, 0x72, 0x76, 0x65, 0x18, 0x02, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0d, 0x6d, 0x61, 0x79,
+	0x55, 0x73, 0x65, 0x52, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x12, 0x33, 0x0a, 0x07, 0x6d, 0x65,
+	0x73, 0x73, 0x61, 0x67, 0x65, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c,
+	0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x43, 0x61, 0x6c, 0x6c, 0x52,
+	0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x52, 0x07, 0x6d, 0x65, 0x73, 0x73, 0x61, 0x67, 0x65, 0x12,
+	0x17, 0x0a, 0x07, 0x69, 0x73, 0x5f, 0x63, 0x61, 0x6c, 0x6c, 0x18, 0x04, 0x20, 0x01, 0x28, 0x08,
+	0x52, 0x06, 0x69, 0x73, 0x43, 0x61, 0x6c, 0x6c, 0x22, 0x42, 0x0a, 0x0f, 0x46, 0x6f, 0x72, 0x77,
+	0x61, 0x72, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2f, 0x0a, 0x07, 0x70,
+	0x61, 0x79, 0x6c, 0x6f, 0x61, 0x64, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x15, 0x2e, 0x62,
+	0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x50, 0x61, 0x79, 0x6c,
+	0x6f, 0x61, 0x64, 0x52, 0x07, 0x70, 0x61, 0x79, 0x6c, 0x6f, 0x61, 0x64, 0x2a, 0x5d, 0x0a, 0x0b,
+	0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4b, 0x69, 0x6e, 0x64, 0x12, 0x1c, 0x0a, 0x18, 0x53,
+	0x45, 0x52, 0x56, 0x49, 0x43, 0x45, 0x5f, 0x4b, 0x49, 0x4e, 0x44, 0x5f, 0x55, 0x4e, 0x53, 0x50,
+	0x45, 0x43, 0x49, 0x46, 0x49, 0x45, 0x44, 0x10, 0x00, 0x12, 0x19, 0x0a, 0x15, 0x53, 0x45, 0x52,
+	0x56, 0x49, 0x43, 0x45, 0x5f, 0x4b, 0x49, 0x4e, 0x44, 0x5f, 0x4d, 0x45, 0x53, 0x53, 0x41, 0x47,
+	0x45, 0x53, 0x10, 0x01, 0x12, 0x15, 0x0a, 0x11, 0x53, 0x45, 0x52, 0x56, 0x49, 0x43, 0x45, 0x5f,
+	0x4b, 0x49, 0x4e, 0x44, 0x5f, 0x47, 0x52, 0x50, 0x43, 0x10, 0x02, 0x32, 0xa3, 0x04, 0x0a, 0x0c,
+	0x52, 0x65, 0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x12, 0x3d, 0x0a, 0x04,
+	0x43, 0x61, 0x6c, 0x6c, 0x12, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
+	0x2e, 0x76, 0x31, 0x2e, 0x43, 0x61, 0x6c, 0x6c, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a,
+	0x1a, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x43,
+	0x61, 0x6c, 0x6c, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x3d, 0x0a, 0x04, 0x53,
+	0x65, 0x6e, 0x64, 0x12, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
+	0x76, 0x31, 0x2e, 0x53, 0x65, 0x6e, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x1a,
+	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x53, 0x65,
+	0x6e, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x62, 0x0a, 0x07, 0x53, 0x65,
+	0x73, 0x73, 0x69, 0x6f, 0x6e, 0x12, 0x28, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63,
+	0x65, 0x53, 0x65, 0x73, 0x73, 0x69, 0x6f, 0x6e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a,
+	0x29, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52,
+	0x65, 0x6c, 0x61, 0x79, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x53, 0x65, 0x73, 0x73, 0x69,
+	0x6f, 0x6e, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x28, 0x01, 0x30, 0x01, 0x12, 0x47,
+	0x0a, 0x06, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x12, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
+	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x52, 0x65,
+	0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x1c, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x52, 0x65, 0x73, 0x70, 0x6f,
+	0x6e, 0x73, 0x65, 0x28, 0x01, 0x30, 0x01, 0x12, 0x52, 0x0a, 0x0b, 0x57, 0x61, 0x74, 0x63, 0x68,
+	0x41, 0x63, 0x74, 0x6f, 0x72, 0x73, 0x12, 0x20, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41, 0x63, 0x74, 0x6f, 0x72,
+	0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x21, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
+	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x57, 0x61, 0x74, 0x63, 0x68, 0x41, 0x63, 0x74,
+	0x6f, 0x72, 0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x4c, 0x0a, 0x09, 0x4c,
+	0x69, 0x73, 0x74, 0x48, 0x6f, 0x73, 0x74, 0x73, 0x12, 0x1e, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
+	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4c, 0x69, 0x73, 0x74, 0x48, 0x6f, 0x73, 0x74,
+	0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x1a, 0x1f, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
+	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4c, 0x69, 0x73, 0x74, 0x48, 0x6f, 0x73, 0x74,
+	0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x46, 0x0a, 0x07, 0x46, 0x6f, 0x72,
+	0x77, 0x61, 0x72, 0x64, 0x12, 0x1c, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
+	0x2e, 0x76, 0x31, 0x2e, 0x46, 0x6f, 0x72, 0x77, 0x61, 0x72, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65,
+	0x73, 0x74, 0x1a, 0x1d, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76,
+	0x31, 0x2e, 0x46, 0x6f, 0x72, 0x77, 0x61, 0x72, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73,
+	0x65, 0x62, 0x06, 0x70, 0x72, 0x6f, 0x74, 0x6f, 0x33,
 }
 
 var (
@@ -1789,70 +2221,85 @@ func file_blocktree_v1_message_proto_rawDescGZIP() []byte {
 	return file_blocktree_v1_message_proto_rawDescData
 }
 
-var file_blocktree_v1_message_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_blocktree_v1_message_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_blocktree_v1_message_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_blocktree_v1_message_proto_goTypes = []interface{}{
-	(*Payload)(nil),                     // 0: blocktree.v1.Payload
-	(*Origin)(nil),                      // 1: blocktree.v1.Origin
-	(*CallRequest)(nil),                 // 2: blocktree.v1.CallRequest
-	(*CallResponse)(nil),                // 3: blocktree.v1.CallResponse
-	(*SendRequest)(nil),                 // 4: blocktree.v1.SendRequest
-	(*SendResponse)(nil),                // 5: blocktree.v1.SendResponse
-	(*RelayServiceSessionRequest)(nil),  // 6: blocktree.v1.RelayServiceSessionRequest
-	(*ServiceAddress)(nil),              // 7: blocktree.v1.ServiceAddress
-	(*OutgoingMessage)(nil),             // 8: blocktree.v1.OutgoingMessage
-	(*RelayServiceSessionResponse)(nil), // 9: blocktree.v1.RelayServiceSessionResponse
-	(*MessageResult)(nil),               // 10: blocktree.v1.MessageResult
-	(*AttachRequest)(nil),               // 11: blocktree.v1.AttachRequest
-	(*Replies)(nil),                     // 12: blocktree.v1.Replies
-	(*Registration)(nil),                // 13: blocktree.v1.Registration
-	(*Reply)(nil),                       // 14: blocktree.v1.Reply
-	(*AttachResponse)(nil),              // 15: blocktree.v1.AttachResponse
-	(*Messages)(nil),                    // 16: blocktree.v1.Messages
-	(*Registered)(nil),                  // 17: blocktree.v1.Registered
-	(*Message)(nil),                     // 18: blocktree.v1.Message
-	(*WatchActorsRequest)(nil),          // 19: blocktree.v1.WatchActorsRequest
-	(*WatchActorsResponse)(nil),         // 20: blocktree.v1.WatchActorsResponse
-	(*Failure)(nil),                     // 21: blocktree.v1.Failure
+	(ServiceKind)(0),                    // 0: blocktree.v1.ServiceKind
+	(*Payload)(nil),                     // 1: blocktree.v1.Payload
+	(*Origin)(nil),                      // 2: blocktree.v1.Origin
+	(*CallRequest)(nil),                 // 3: blocktree.v1.CallRequest
+	(*CallResponse)(nil),                // 4: blocktree.v1.CallResponse
+	(*SendRequest)(nil),                 // 5: blocktree.v1.SendRequest
+	(*SendResponse)(nil),                // 6: blocktree.v1.SendResponse
+	(*RelayServiceSessionRequest)(nil),  // 7: blocktree.v1.RelayServiceSessionRequest
+	(*ServiceAddress)(nil),              // 8: blocktree.v1.ServiceAddress
+	(*OutgoingMessage)(nil),             // 9: blocktree.v1.OutgoingMessage
+	(*RelayServiceSessionResponse)(nil), // 10: blocktree.v1.RelayServiceSessionResponse
+	(*MessageResult)(nil),               // 11: blocktree.v1.MessageResult
+	(*AttachRequest)(nil),               // 12: blocktree.v1.AttachRequest
+	(*Replies)(nil),                     // 13: blocktree.v1.Replies
+	(*Registration)(nil),                // 14: blocktree.v1.Registration
+	(*Reply)(nil),                       // 15: blocktree.v1.Reply
+	(*AttachResponse)(nil),              // 16: blocktree.v1.AttachResponse
+	(*Messages)(nil),                    // 17: blocktree.v1.Messages
+	(*Registered)(nil),                  // 18: blocktree.v1.Registered
+	(*Message)(nil),                     // 19: blocktree.v1.Message
+	(*WatchActorsRequest)(nil),          // 20: blocktree.v1.WatchActorsRequest
+	(*WatchActorsResponse)(nil),         // 21: blocktree.v1.WatchActorsResponse
+	(*ListHostsRequest)(nil),            // 22: blocktree.v1.ListHostsRequest
+	(*ListHostsResponse)(nil),           // 23: blocktree.v1.ListHostsResponse
+	(*ServiceHost)(nil),                 // 24: blocktree.v1.ServiceHost
+	(*ForwardRequest)(nil),              // 25: blocktree.v1.ForwardRequest
+	(*ForwardResponse)(nil),             // 26: blocktree.v1.ForwardResponse
+	(*Failure)(nil),                     // 27: blocktree.v1.Failure
 }
 var file_blocktree_v1_message_proto_depIdxs = []int32{
-	0,  // 0: blocktree.v1.CallRequest.payload:type_name -> blocktree.v1.Payload
-	1,  // 1: blocktree.v1.CallRequest.origin:type_name -> blocktree.v1.Origin
-	0,  // 2: blocktree.v1.CallResponse.payload:type_name -> blocktree.v1.Payload
-	0,  // 3: blocktree.v1.SendRequest.payload:type_name -> blocktree.v1.Payload
-	1,  // 4: blocktree.v1.SendRequest.origin:type_name -> blocktree.v1.Origin
-	7,  // 5: blocktree.v1.RelayServiceSessionRequest.addresses:type_name -> blocktree.v1.ServiceAddress
-	8,  // 6: blocktree.v1.RelayServiceSessionRequest.messages:type_name -> blocktree.v1.OutgoingMessage
-	0,  // 7: blocktree.v1.OutgoingMessage.payload:type_name -> blocktree.v1.Payload
-	1,  // 8: blocktree.v1.OutgoingMessage.origin:type_name -> blocktree.v1.Origin
-	10, // 9: blocktree.v1.RelayServiceSessionResponse.results:type_name -> blocktree.v1.MessageResult
-	0,  // 10: blocktree.v1.MessageResult.payload:type_name -> blocktree.v1.Payload
-	21, // 11: blocktree.v1.MessageResult.failure:type_name -> blocktree.v1.Failure
-	13, // 12: blocktree.v1.AttachRequest.registration:type_name -> blocktree.v1.Registration
-	14, // 13: blocktree.v1.AttachRequest.reply:type_name -> blocktree.v1.Reply
-	12, // 14: blocktree.v1.AttachRequest.replies:type_name -> blocktree.v1.Replies
-	14, // 15: blocktree.v1.Replies.replies:type_name -> blocktree.v1.Reply
-	0,  // 16: blocktree.v1.Reply.payload:type_name -> blocktree.v1.Payload
-	17, // 17: blocktree.v1.AttachResponse.registered:type_name -> blocktree.v1.Registered
-	18, // 18: blocktree.v1.AttachResponse.message:type_name -> blocktree.v1.Message
-	16, // 19: blocktree.v1.AttachResponse.messages:type_name -> blocktree.v1.Messages
-	18, // 20: blocktree.v1.Messages.messages:type_name -> blocktree.v1.Message
-	0,  // 21: blocktree.v1.Message.payload:type_name -> blocktree.v1.Payload
-	1,  // 22: blocktree.v1.Message.origin:type_name -> blocktree.v1.Origin
-	2,  // 23: blocktree.v1.RelayService.Call:input_type -> blocktree.v1.CallRequest
-	4,  // 24: blocktree.v1.RelayService.Send:input_type -> blocktree.v1.SendRequest
-	6,  // 25: blocktree.v1.RelayService.Session:input_type -> blocktree.v1.RelayServiceSessionRequest
-	11, // 26: blocktree.v1.RelayService.Attach:input_type -> blocktree.v1.AttachRequest
-	19, // 27: blocktree.v1.RelayService.WatchActors:input_type -> blocktree.v1.WatchActorsRequest
-	3,  // 28: blocktree.v1.RelayService.Call:output_type -> blocktree.v1.CallResponse
-	5,  // 29: blocktree.v1.RelayService.Send:output_type -> blocktree.v1.SendResponse
-	9,  // 30: blocktree.v1.RelayService.Session:output_type -> blocktree.v1.RelayServiceSessionResponse
-	15, // 31: blocktree.v1.RelayService.Attach:output_type -> blocktree.v1.AttachResponse
-	20, // 32: blocktree.v1.RelayService.WatchActors:output_type -> blocktree.v1.WatchActorsResponse
-	28, // [28:33] is the sub-list for method output_type
-	23, // [23:28] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	1,  // 0: blocktree.v1.CallRequest.payload:type_name -> blocktree.v1.Payload
+	2,  // 1: blocktree.v1.CallRequest.origin:type_name -> blocktree.v1.Origin
+	1,  // 2: blocktree.v1.CallResponse.payload:type_name -> blocktree.v1.Payload
+	1,  // 3: blocktree.v1.SendRequest.payload:type_name -> blocktree.v1.Payload
+	2,  // 4: blocktree.v1.SendRequest.origin:type_name -> blocktree.v1.Origin
+	8,  // 5: blocktree.v1.RelayServiceSessionRequest.addresses:type_name -> blocktree.v1.ServiceAddress
+	9,  // 6: blocktree.v1.RelayServiceSessionRequest.messages:type_name -> blocktree.v1.OutgoingMessage
+	1,  // 7: blocktree.v1.OutgoingMessage.payload:type_name -> blocktree.v1.Payload
+	2,  // 8: blocktree.v1.OutgoingMessage.origin:type_name -> blocktree.v1.Origin
+	11, // 9: blocktree.v1.RelayServiceSessionResponse.results:type_name -> blocktree.v1.MessageResult
+	1,  // 10: blocktree.v1.MessageResult.payload:type_name -> blocktree.v1.Payload
+	27, // 11: blocktree.v1.MessageResult.failure:type_name -> blocktree.v1.Failure
+	14, // 12: blocktree.v1.AttachRequest.registration:type_name -> blocktree.v1.Registration
+	15, // 13: blocktree.v1.AttachRequest.reply:type_name -> blocktree.v1.Reply
+	13, // 14: blocktree.v1.AttachRequest.replies:type_name -> blocktree.v1.Replies
+	15, // 15: blocktree.v1.Replies.replies:type_name -> blocktree.v1.Reply
+	1,  // 16: blocktree.v1.Reply.payload:type_name -> blocktree.v1.Payload
+	18, // 17: blocktree.v1.AttachResponse.registered:type_name -> blocktree.v1.Registered
+	19, // 18: blocktree.v1.AttachResponse.message:type_name -> blocktree.v1.Message
+	17, // 19: blocktree.v1.AttachResponse.messages:type_name -> blocktree.v1.Messages
+	19, // 20: blocktree.v1.Messages.messages:type_name -> blocktree.v1.Message
+	1,  // 21: blocktree.v1.Message.payload:type_name -> blocktree.v1.Payload
+	2,  // 22: blocktree.v1.Message.origin:type_name -> blocktree.v1.Origin
+	24, // 23: blocktree.v1.ListHostsResponse.hosts:type_name -> blocktree.v1.ServiceHost
+	0,  // 24: blocktree.v1.ServiceHost.kind:type_name -> blocktree.v1.ServiceKind
+	3,  // 25: blocktree.v1.ForwardRequest.message:type_name -> blocktree.v1.CallRequest
+	1,  // 26: blocktree.v1.ForwardResponse.payload:type_name -> blocktree.v1.Payload
+	3,  // 27: blocktree.v1.RelayService.Call:input_type -> blocktree.v1.CallRequest
+	5,  // 28: blocktree.v1.RelayService.Send:input_type -> blocktree.v1.SendRequest
+	7,  // 29: blocktree.v1.RelayService.Session:input_type -> blocktree.v1.RelayServiceSessionRequest
+	12, // 30: blocktree.v1.RelayService.Attach:input_type -> blocktree.v1.AttachRequest
+	20, // 31: blocktree.v1.RelayService.WatchActors:input_type -> blocktree.v1.WatchActorsRequest
+	22, // 32: blocktree.v1.RelayService.ListHosts:input_type -> blocktree.v1.ListHostsRequest
+	25, // 33: blocktree.v1.RelayService.Forward:input_type -> blocktree.v1.ForwardRequest
+	4,  // 34: blocktree.v1.RelayService.Call:output_type -> blocktree.v1.CallResponse
+	6,  // 35: blocktree.v1.RelayService.Send:output_type -> blocktree.v1.SendResponse
+	10, // 36: blocktree.v1.RelayService.Session:output_type -> blocktree.v1.RelayServiceSessionResponse
+	16, // 37: blocktree.v1.RelayService.Attach:output_type -> blocktree.v1.AttachResponse
+	21, // 38: blocktree.v1.RelayService.WatchActors:output_type -> blocktree.v1.WatchActorsResponse
+	23, // 39: blocktree.v1.RelayService.ListHosts:output_type -> blocktree.v1.ListHostsResponse
+	26, // 40: blocktree.v1.RelayService.Forward:output_type -> blocktree.v1.ForwardResponse
+	34, // [34:41] is the sub-list for method output_type
+	27, // [27:34] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_blocktree_v1_message_proto_init() }
@@ -2114,6 +2561,66 @@ func file_blocktree_v1_message_proto_init() {
 				return nil
 			}
 		}
+		file_blocktree_v1_message_proto_msgTypes[21].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ListHostsRequest); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
+		file_blocktree_v1_message_proto_msgTypes[22].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ListHostsResponse); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
+		file_blocktree_v1_message_proto_msgTypes[23].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ServiceHost); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
+		file_blocktree_v1_message_proto_msgTypes[24].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ForwardRequest); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
+		file_blocktree_v1_message_proto_msgTypes[25].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ForwardResponse); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
 	}
 	file_blocktree_v1_message_proto_msgTypes[10].OneofWrappers = []interface{}{
 		(*MessageResult_Payload)(nil),
@@ -2138,13 +2645,14 @@ func file_blocktree_v1_message_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: file_blocktree_v1_message_proto_rawDesc,
-			NumEnums:      0,
-			NumMessages:   21,
+			NumEnums:      1,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_blocktree_v1_message_proto_goTypes,
 		DependencyIndexes: file_blocktree_v1_message_proto_depIdxs,
+		EnumInfos:         file_blocktree_v1_message_proto_enumTypes,
 		MessageInfos:      file_blocktree_v1_message_proto_msgTypes,
 	}.Build()
 	File_blocktree_v1_message_proto = out.File

@@ -20,6 +20,10 @@ type RelayServiceClient interface {
 	// Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
 	// service, the one with the fewest waiting messages gets it.
 	//
+	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+	// messages nor get forwarded ones.
+	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
@@ -34,7 +38,7 @@ type RelayServiceClient interface {
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
 	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-	// order in which they are available. Messages to one program are delivered in order.
+	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
 	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	Session(ctx context.Context, opts ...grpc.CallOption) (RelayService_SessionClient, error)
@@ -54,6 +58,20 @@ type RelayServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	WatchActors(ctx context.Context, in *WatchActorsRequest, opts ...grpc.CallOption) (*WatchActorsResponse, error)
+	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+	//
+	// Every principal may ask for one service by its name. The list of all services is for the callers that
+	// `DiscoveryService.Find` answers about the directory.
+	//
+	// Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+	// PARENT_UNREACHABLE.
+	ListHosts(ctx context.Context, in *ListHostsRequest, opts ...grpc.CallOption) (*ListHostsResponse, error)
+	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+	//
+	// Errors: as for Call.
+	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error)
 }
 
 type relayServiceClient struct {
@@ -153,12 +171,34 @@ func (c *relayServiceClient) WatchActors(ctx context.Context, in *WatchActorsReq
 	return out, nil
 }
 
+func (c *relayServiceClient) ListHosts(ctx context.Context, in *ListHostsRequest, opts ...grpc.CallOption) (*ListHostsResponse, error) {
+	out := new(ListHostsResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.RelayService/ListHosts", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *relayServiceClient) Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error) {
+	out := new(ForwardResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.RelayService/Forward", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RelayServiceServer is the server API for RelayService service.
 // All implementations must embed UnimplementedRelayServiceServer
 // for forward compatibility
 type RelayServiceServer interface {
 	// Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
 	// service, the one with the fewest waiting messages gets it.
+	//
+	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
+	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
+	// messages nor get forwarded ones.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
@@ -174,7 +214,7 @@ type RelayServiceServer interface {
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
 	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
-	// order in which they are available. Messages to one program are delivered in order.
+	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
 	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	Session(RelayService_SessionServer) error
@@ -194,6 +234,20 @@ type RelayServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	WatchActors(context.Context, *WatchActorsRequest) (*WatchActorsResponse, error)
+	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
+	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+	//
+	// Every principal may ask for one service by its name. The list of all services is for the callers that
+	// `DiscoveryService.Find` answers about the directory.
+	//
+	// Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
+	// PARENT_UNREACHABLE.
+	ListHosts(context.Context, *ListHostsRequest) (*ListHostsResponse, error)
+	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
+	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+	//
+	// Errors: as for Call.
+	Forward(context.Context, *ForwardRequest) (*ForwardResponse, error)
 	mustEmbedUnimplementedRelayServiceServer()
 }
 
@@ -215,6 +269,12 @@ func (UnimplementedRelayServiceServer) Attach(RelayService_AttachServer) error {
 }
 func (UnimplementedRelayServiceServer) WatchActors(context.Context, *WatchActorsRequest) (*WatchActorsResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method WatchActors not implemented")
+}
+func (UnimplementedRelayServiceServer) ListHosts(context.Context, *ListHostsRequest) (*ListHostsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ListHosts not implemented")
+}
+func (UnimplementedRelayServiceServer) Forward(context.Context, *ForwardRequest) (*ForwardResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Forward not implemented")
 }
 func (UnimplementedRelayServiceServer) mustEmbedUnimplementedRelayServiceServer() {}
 
@@ -335,6 +395,42 @@ func _RelayService_WatchActors_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RelayService_ListHosts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListHostsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RelayServiceServer).ListHosts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.RelayService/ListHosts",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RelayServiceServer).ListHosts(ctx, req.(*ListHostsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RelayService_Forward_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForwardRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RelayServiceServer).Forward(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.RelayService/Forward",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RelayServiceServer).Forward(ctx, req.(*ForwardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _RelayService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "blocktree.v1.RelayService",
 	HandlerType: (*RelayServiceServer)(nil),
@@ -350,6 +446,14 @@ var _RelayService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WatchActors",
 			Handler:    _RelayService_WatchActors_Handler,
+		},
+		{
+			MethodName: "ListHosts",
+			Handler:    _RelayService_ListHosts_Handler,
+		},
+		{
+			MethodName: "Forward",
+			Handler:    _RelayService_Forward_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
