@@ -36,8 +36,7 @@ public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   /// The domain's root certificate, in DER.
   public var rootCertificate: Data = Data()
 
-  /// The credential file as stored in the tree: a signed record in the canonical encoding of the Trust module. At most
-  /// 32,768 bytes.
+  /// The credential file as stored in the tree, in the encoding of docs/sealed-format.md. At most 32,768 bytes.
   public var credential: Data = Data()
 
   /// Processes to connect to first, with their paths and addresses.
@@ -108,7 +107,7 @@ public nonisolated struct Blocktree_V1_ProcessAddress: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the process's credential file.
+  /// The path of the process's credential file. Compute the process's TLS name from it; see docs/sealed-format.md.
   public var path: String = String()
 
   /// The addresses, as "host:port".

@@ -163,7 +163,7 @@ public nonisolated struct Blocktree_V1_FoundProcess: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of its credential file.
+  /// The path of its credential file. Compute the process's TLS name from it; see docs/sealed-format.md.
   public var path: String = String()
 
   /// The services that its credential names. Those of attached programs are not listed; see `RelayService.ListHosts`.
@@ -275,7 +275,7 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The credential, in the canonical encoding of the Trust module. Empty if the path has none.
+  /// The credential, in the encoding of docs/sealed-format.md. Empty if the path has none.
   public var credential: Data = Data()
 
   /// The id of the directory that contains the file.

@@ -3425,8 +3425,8 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The credential file, in the canonical encoding of the Trust module. It contains its path. An authority above that
-  /// path must have issued the certificate and signed the marks. At most 32,768 bytes.
+  /// The credential file, in the encoding of docs/sealed-format.md. It contains its path. An authority above that path
+  /// must have issued the certificate and signed the marks. At most 32,768 bytes.
   public var credential: Data = Data()
 
   /// Makes retries safe.

@@ -9,7 +9,7 @@
 //   https://github.com/apple/swift-protobuf/
 
 /// The inode record: everything that the sector service knows about a file. It contains neither names nor readable
-/// contents.
+/// contents. docs/sealed-format.md specifies how to seal, sign and verify it.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials
@@ -185,8 +185,8 @@ public nonisolated struct Blocktree_V1_InodeRecord: Sendable {
   /// Clears the value of `acceptance`. Subsequent reads from it will return its default value.
   public mutating func clearAcceptance() {self._acceptance = nil}
 
-  /// For a credential file: the credential, in the canonical encoding of the Trust module. At most 32,768 bytes. Every
-  /// caller that can reach the file may read it.
+  /// For a credential file: the credential, in the encoding of docs/sealed-format.md. At most 32,768 bytes. Every caller
+  /// that can reach the file may read it.
   public var credential: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -269,8 +269,8 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
     set {_uniqueStorage()._treeLevels = newValue}
   }
 
-  /// The sealed content of a symbolic link or another tiny inode, at most 4,096 bytes before sealing: nonce (12 bytes),
-  /// tag (16) and ciphertext. There are no sectors then.
+  /// The sealed content of a symbolic link, at most 4,096 bytes before sealing: nonce (12 bytes), tag (16) and
+  /// ciphertext. There are no sectors then.
   public var inlineContent: Data {
     get {_storage._inlineContent}
     set {_uniqueStorage()._inlineContent = newValue}
@@ -664,7 +664,8 @@ public nonisolated struct Blocktree_V1_Readcap: Sendable {
   /// The epoch of the inode's key.
   public var epoch: UInt32 = 0
 
-  /// The encapsulated key and the ciphertext.
+  /// 114 bytes: the version (1 byte, value 1), the encapsulated key (65), the ciphertext (32) and its tag (16).
+  /// docs/sealed-format.md has HPKE's parameters.
   public var sealedKey: Data = Data()
 
   /// The principal's public key-agreement key (X9.63, 65 bytes), so that the next key of the inode can be sealed to it.
@@ -789,7 +790,7 @@ public nonisolated struct Blocktree_V1_Acceptance: Sendable {
   /// Clears the value of `signature`. Subsequent reads from it will return its default value.
   public mutating func clearSignature() {self._signature = nil}
 
-  /// SHA-256 of the accepting member's certificate chain.
+  /// The digest of the accepting member's certificate chain, as in SignedPart.
   public var signer: Data = Data()
 
   /// Time of the acceptance, in nanoseconds since 1970 UTC.
@@ -802,7 +803,8 @@ public nonisolated struct Blocktree_V1_Acceptance: Sendable {
   fileprivate var _signature: Blocktree_V1_BatchSignature? = nil
 }
 
-/// The content of inode 1.
+/// The parameters of a generation, from SectorService.Status. This message is not signed. Inode 1, the superblock, has
+/// no content: its signed file id holds the generation's number.
 public nonisolated struct Blocktree_V1_Superblock: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

@@ -1,5 +1,5 @@
 /// The sector service: stores the encrypted sectors and the inode records of one generation. It can read neither names
-/// nor contents.
+/// nor contents. docs/sealed-format.md specifies the formats, and the steps to read and to commit.
 
 // DO NOT EDIT.
 // swift-format-ignore-file

@@ -9,7 +9,7 @@
 //   https://github.com/apple/swift-protobuf/
 
 /// The sector service: stores the encrypted sectors and the inode records of one generation. It can read neither names
-/// nor contents.
+/// nor contents. docs/sealed-format.md specifies the formats, and the steps to read and to commit.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials

@@ -254,7 +254,7 @@ public nonisolated struct Blocktree_V1_BatchSignature: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The encoded signature, tree size, leaf index and audit path. At most 512 bytes.
+  /// Version, leaf index, tree size, audit path and ECDSA signature; see docs/sealed-format.md. At most 512 bytes.
   public var encoded: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -281,7 +281,8 @@ public nonisolated struct Blocktree_V1_SignedPart: Sendable {
   /// Clears the value of `signature`. Subsequent reads from it will return its default value.
   public mutating func clearSignature() {self._signature = nil}
 
-  /// SHA-256 of the signer's certificate chain, 32 bytes. ReadCertificates returns the chain.
+  /// SHA-256 of the signer's certificate chain in the encoding of docs/sealed-format.md, 32 bytes. ReadCertificates
+  /// returns the chain.
   public var signer: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -27,8 +27,7 @@ type JoinPackage struct {
 
 	// The domain's root certificate, in DER.
 	RootCertificate []byte `protobuf:"bytes,1,opt,name=root_certificate,json=rootCertificate,proto3" json:"root_certificate,omitempty"`
-	// The credential file as stored in the tree: a signed record in the canonical encoding of the Trust module. At most
-	// 32,768 bytes.
+	// The credential file as stored in the tree, in the encoding of docs/sealed-format.md. At most 32,768 bytes.
 	Credential []byte `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
 	// Processes to connect to first, with their paths and addresses.
 	StartFrom []*ProcessAddress `protobuf:"bytes,3,rep,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
@@ -206,7 +205,7 @@ type ProcessAddress struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the process's credential file.
+	// The path of the process's credential file. Compute the process's TLS name from it; see docs/sealed-format.md.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The addresses, as "host:port".
 	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`

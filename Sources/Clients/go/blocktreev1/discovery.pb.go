@@ -308,7 +308,7 @@ type FoundProcess struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of its credential file.
+	// The path of its credential file. Compute the process's TLS name from it; see docs/sealed-format.md.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The services that its credential names. Those of attached programs are not listed; see `RelayService.ListHosts`.
 	Services []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
@@ -597,7 +597,7 @@ type CredentialAnswer struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The credential, in the canonical encoding of the Trust module. Empty if the path has none.
+	// The credential, in the encoding of docs/sealed-format.md. Empty if the path has none.
 	Credential []byte `protobuf:"bytes,1,opt,name=credential,proto3" json:"credential,omitempty"`
 	// The id of the directory that contains the file.
 	Directory *FileId `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`

@@ -6073,8 +6073,8 @@ type AddCredentialRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The credential file, in the canonical encoding of the Trust module. It contains its path. An authority above that
-	// path must have issued the certificate and signed the marks. At most 32,768 bytes.
+	// The credential file, in the encoding of docs/sealed-format.md. It contains its path. An authority above that path
+	// must have issued the certificate and signed the marks. At most 32,768 bytes.
 	Credential []byte `protobuf:"bytes,1,opt,name=credential,proto3" json:"credential,omitempty"`
 	// Makes retries safe.
 	Operation *OperationId `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`

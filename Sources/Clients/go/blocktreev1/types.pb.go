@@ -534,7 +534,7 @@ type BatchSignature struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The encoded signature, tree size, leaf index and audit path. At most 512 bytes.
+	// Version, leaf index, tree size, audit path and ECDSA signature; see docs/sealed-format.md. At most 512 bytes.
 	Encoded []byte `protobuf:"bytes,1,opt,name=encoded,proto3" json:"encoded,omitempty"`
 }
 
@@ -587,7 +587,8 @@ type SignedPart struct {
 	Body []byte `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`
 	// The signature over the SHA-256 of `body`. It includes a purpose, which is different for each kind of part.
 	Signature *BatchSignature `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	// SHA-256 of the signer's certificate chain, 32 bytes. ReadCertificates returns the chain.
+	// SHA-256 of the signer's certificate chain in the encoding of docs/sealed-format.md, 32 bytes. ReadCertificates
+	// returns the chain.
 	Signer []byte `protobuf:"bytes,3,opt,name=signer,proto3" json:"signer,omitempty"`
 }
 
