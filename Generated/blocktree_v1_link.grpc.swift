@@ -94,6 +94,9 @@ extension Blocktree_V1_LinkService {
         /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
         /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
         /// > 
+        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+        /// > be made to dial, the answering process connects to it, and relays.
+        /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
@@ -157,6 +160,9 @@ extension Blocktree_V1_LinkService {
         /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
         /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
         /// > 
+        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+        /// > be made to dial, the answering process connects to it, and relays.
+        /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
@@ -217,6 +223,9 @@ extension Blocktree_V1_LinkService {
         /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
         /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
         /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > 
+        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+        /// > be made to dial, the answering process connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -368,6 +377,9 @@ extension Blocktree_V1_LinkService {
         /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
         /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
         /// > 
+        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+        /// > be made to dial, the answering process connects to it, and relays.
+        /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
@@ -448,6 +460,9 @@ extension Blocktree_V1_LinkService {
         /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
         /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
         /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > 
+        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+        /// > be made to dial, the answering process connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -532,6 +547,9 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
     /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
     /// > 
+    /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+    /// > be made to dial, the answering process connects to it, and relays.
+    /// > 
     /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
@@ -603,6 +621,9 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
     /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
     /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+    /// > 
+    /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+    /// > be made to dial, the answering process connects to it, and relays.
     /// > 
     /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 

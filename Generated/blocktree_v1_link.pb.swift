@@ -119,6 +119,10 @@ public nonisolated struct Blocktree_V1_ConnectRequest: Sendable {
   /// How often the request was forwarded, at most 8.
   public var hops: UInt32 = 0
 
+  /// Whether the connection must lead to the target's listening port. A process sets this to reach a relay that it
+  /// cannot dial. Only for processes below the directory of the answering process: others get PERMISSION_DENIED.
+  public var needsListener: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -173,6 +177,9 @@ public nonisolated struct Blocktree_V1_ConnectResponse: Sendable {
     }
     set {way = .relay(newValue)}
   }
+
+  /// Confirms `needs_listener` of the request.
+  public var leadsToListener: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -301,7 +308,7 @@ nonisolated extension Blocktree_V1_LinkKind: SwiftProtobuf._ProtoNameProviding {
 
 nonisolated extension Blocktree_V1_ConnectRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ConnectRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}offer\0\u{1}signature\0\u{1}certificates\0\u{1}relay\0\u{1}hops\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}offer\0\u{1}signature\0\u{1}certificates\0\u{1}relay\0\u{1}hops\0\u{3}needs_listener\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -314,6 +321,7 @@ nonisolated extension Blocktree_V1_ConnectRequest: SwiftProtobuf.Message, SwiftP
       case 3: try { try decoder.decodeRepeatedBytesField(value: &self.certificates) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._relay) }()
       case 5: try { try decoder.decodeSingularUInt32Field(value: &self.hops) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.needsListener) }()
       default: break
       }
     }
@@ -339,6 +347,9 @@ nonisolated extension Blocktree_V1_ConnectRequest: SwiftProtobuf.Message, SwiftP
     if self.hops != 0 {
       try visitor.visitSingularUInt32Field(value: self.hops, fieldNumber: 5)
     }
+    if self.needsListener != false {
+      try visitor.visitSingularBoolField(value: self.needsListener, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -348,6 +359,7 @@ nonisolated extension Blocktree_V1_ConnectRequest: SwiftProtobuf.Message, SwiftP
     if lhs.certificates != rhs.certificates {return false}
     if lhs._relay != rhs._relay {return false}
     if lhs.hops != rhs.hops {return false}
+    if lhs.needsListener != rhs.needsListener {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -395,7 +407,7 @@ nonisolated extension Blocktree_V1_Relay: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Blocktree_V1_ConnectResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ConnectResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reversed\0\u{1}relay\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reversed\0\u{1}relay\0\u{3}leads_to_listener\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -429,6 +441,7 @@ nonisolated extension Blocktree_V1_ConnectResponse: SwiftProtobuf.Message, Swift
           self.way = .relay(v)
         }
       }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.leadsToListener) }()
       default: break
       }
     }
@@ -450,11 +463,15 @@ nonisolated extension Blocktree_V1_ConnectResponse: SwiftProtobuf.Message, Swift
     }()
     case nil: break
     }
+    if self.leadsToListener != false {
+      try visitor.visitSingularBoolField(value: self.leadsToListener, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ConnectResponse, rhs: Blocktree_V1_ConnectResponse) -> Bool {
     if lhs.way != rhs.way {return false}
+    if lhs.leadsToListener != rhs.leadsToListener {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -21,6 +21,9 @@ type LinkServiceClient interface {
 	// forwards the request over existing connections. The target then dials the caller, if the caller has an address that
 	// can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
 	//
+	// A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+	// be made to dial, the answering process connects to it, and relays.
+	//
 	// Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
@@ -66,6 +69,9 @@ type LinkServiceServer interface {
 	// Asks for a connection to a process at or below the directory of the answering process. The answering process
 	// forwards the request over existing connections. The target then dials the caller, if the caller has an address that
 	// can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+	//
+	// A process below the directory of the answering process may ask for any process of the domain. If the target cannot
+	// be made to dial, the answering process connects to it, and relays.
 	//
 	// Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
 	//
