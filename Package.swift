@@ -326,7 +326,7 @@ package.targets += folder(
       "SectorsTests",
       [
         "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport",
-        "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+        "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
     tests("SignalsTests", ["Signals"]),

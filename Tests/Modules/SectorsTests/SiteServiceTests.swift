@@ -81,6 +81,10 @@ struct SiteServiceTests {
     let record = try #require(
       try await group.record(FileID(generation: DelegatedCluster.generation, inode: .superblock)))
     #expect(record.attributes.part.type == .superblock && record.attributes.part.rules.owner == owner.path)
+    // The generation's number is in the signed id. The inode has no content.
+    let signed = try ContentPart(body: record.content.body)
+    #expect(signed.fileID == FileID(generation: DelegatedCluster.generation, inode: 1))
+    #expect(signed.size == 0 && signed.inlineContent.isEmpty)
     try await keep(as: site.nas)
     #expect(try await group.record(record.fileID)?.version == record.version)
   }
