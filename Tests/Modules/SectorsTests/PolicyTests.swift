@@ -320,6 +320,10 @@ struct PolicyTests {
       inode.content.stableContentID[0] ^= 1
       return try inode.commit(.content, by: ann)
     }
+    try await expectRefused("inline_content") { inode in
+      inode.content.inlineContent = [UInt8](repeating: 7, count: 28)
+      return try inode.commit(.content, by: ann)
+    }
     try await expectRefused("sector_size") { inode in
       inode.content.sectorSize = 8_192
       return try inode.commit(.content, by: ann)

@@ -93,6 +93,10 @@ struct CommitPolicy {
     guard new.content.part.sectorSize == self.sectorSize else {
       throw .invalidRecord(file, .contradiction("sector_size"))
     }
+    // The next write would add sectors beside the inline content, and such a record cannot be read.
+    if changed.content, new.attributes.part.type == .file, !new.content.part.inlineContent.isEmpty {
+      throw .invalidRecord(file, .contradiction("inline_content"))
+    }
     try Self.checkTypeAndLinks(of: new)
     try self.checkParentGenerations(of: new)
     if let old {
