@@ -3,7 +3,6 @@
 import BlocktreeSchema
 import GRPCCore
 import Inodes
-import Sectors
 import SwiftProtobuf
 import TestClusters
 import TestDomains
@@ -11,6 +10,8 @@ import TestSupport
 import Testing
 import Transport
 import Trust
+
+@testable import Sectors
 
 @Suite("Direct calls to the sector service", .timeLimit(.minutes(10)))
 struct FrontDoorTests {
@@ -303,6 +304,31 @@ struct FrontDoorTests {
     }
     group.provideAncestorAttributes { nil }
     try await expectClosed("not known any more")
+  }
+
+  @Test(
+    "A key of a directory above a delegated one opens its sealed files, unless a directory between is cut off",
+    arguments: [(0, nil, true), (1, 1, true), (2, 2, true), (0, 1, false), (1, 2, false), (nil, nil, false)]
+      as [(Int?, Int?, Bool)])
+  func keyAboveHome(keyDepth: Int?, cutOffDepth: Int?, mayRead: Bool) async throws {
+    let site = try await DelegatedCluster()
+    let (ann, bob, home) = (site.domain.ann, site.domain.bob, DelegatedCluster.home.directory)
+    try site.confirm(bob)
+    var inode = try await site.inode(mode: 0o600, in: home)
+    try await site.apply(inode.commit(by: site.fs), by: site.fs)
+    let directories = (0..<3).map { depth in
+      var part = AttributesPart(
+        fileID: home, version: 1, type: .directory,
+        rules: AccessRules(owner: ann.path, group: .root, mode: Mode(truncating: 0o700)), changed: 1, created: 1)
+      if depth == keyDepth { part.readcaps = [Readcap(principal: bob.path, keyID: .zero, epoch: 1, sealedKey: [1])] }
+      part.isCutOff = depth == cutOffDepth
+      return part
+    }
+    try site.group.provideAncestorAttributes { directories }
+    let (reader, file) = (SectorReader(cluster: try site.group, caller: bob.credential), inode.fileID.message)
+    let records = try? await reader.records(.with { $0.fileIds = [file] })
+    let sectors = try? await reader.beginRead(.with { ($0.fileID, $0.runs) = (file, [.with { $0.count = 1 }]) })
+    #expect([records != nil, sectors != nil] == [mayRead, mayRead])
   }
 
   // MARK: At random

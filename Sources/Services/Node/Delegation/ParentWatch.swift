@@ -37,8 +37,7 @@ struct ParentWatch: ServiceLifecycle.Service {
           }
           // Refresh the records even without calls, so that the copies on the disk stay up to date.
           try? await self.ancestors.refresh()
-          // The owners of the home and the root directory may operate the cluster, and principals with the home's key
-          // may read the stored data.
+          // The owners of the home and the root directory may operate the cluster.
           self.cluster.roles.noteHomeAttributes(from: self.ancestors)
           await self.createSuperblockIfMissing()
         }

@@ -5,6 +5,7 @@ internal import Foundation
 internal import Inodes
 internal import SectorStore
 internal import SwiftProtobuf
+internal import Synchronization
 internal import Trust
 
 /// Serves a principal's reads from a cluster, within the principal's permissions.
@@ -58,17 +59,18 @@ struct SectorReader: Sendable {
         if try await self.cluster.reachability(of: record, &accessCache) == .open { return true }
       }
       if try await self.grantsPermission(anyOf: [.read, .write, .execute], record, &accessCache) { return true }
-      if try await self.holdsReadcapAtOrAbove(record) { return true }
       // A process must check the permissions of all directories above its own.
       if record.attributes.part.type == .directory, try await self.cluster.isProcess(self.caller, atOrBelow: file) {
         return true
       }
     }
-    return try await self.mayBypassPermissions(record)
+    if try await self.mayBypassPermissions(record) { return true }
+    guard let record else { return false }
+    return try await self.holdsReadcapAtOrAbove(record)
   }
 
-  /// Whether the caller has the key of an inode, by a readcap on the inode or on a directory above it that is stored
-  /// here.
+  /// Whether the caller has the key of an inode, by a readcap on the inode or on a directory above it. Check this last,
+  /// because it may wait for the clusters above.
   private func holdsReadcapAtOrAbove(_ record: InodeRecord) async throws(SectorError) -> Bool {
     var queue = [record]
     var seen: Set<FileID> = []
@@ -82,12 +84,21 @@ struct SectorReader: Sendable {
         else { continue }
         queue.append(directory)
       }
-      // Of the directories stored by the parent cluster, only the home's readcaps are known here.
       if CommitPolicy.parentDirectories(of: next).contains(self.cluster.home.directory),
-        self.cluster.roles.isHomeReader(self.caller.path)
+        await self.holdsKeyOfDelegatedHome()
       {
         return true
       }
+    }
+    return false
+  }
+
+  /// Whether the caller has the key of the home, by a readcap that a cluster above stores.
+  private func holdsKeyOfDelegatedHome() async -> Bool {
+    let directories = await self.cluster.ancestorAttributes.withLock({ $0 })?() ?? []
+    for directory in directories.reversed() {
+      if directory.readcaps.contains(where: { $0.principal == self.caller.path }) { return true }
+      if directory.isCutOff { break }
     }
     return false
   }
@@ -206,12 +217,11 @@ struct SectorReader: Sendable {
     if let record {
       var accessCache = PathAccessCache(self.caller.identity)
       isPermitted = try await self.grantsPermission(anyOf: wanted, record, &accessCache)
-      if !isPermitted { isPermitted = try await self.holdsReadcapAtOrAbove(record) }
     }
-    if !isPermitted {
-      guard try await self.mayBypassPermissions(record) else { throw .permissionDenied }
-      guard record != nil else { throw .notFound(file) }
-    }
+    if !isPermitted { isPermitted = try await self.mayBypassPermissions(record) }
+    if !isPermitted, let record { isPermitted = try await self.holdsReadcapAtOrAbove(record) }
+    guard isPermitted else { throw .permissionDenied }
+    guard record != nil else { throw .notFound(file) }
     let version = request.version == 0 ? nil : Version(request.version)
     return PinnedRead(
       cluster: self.cluster, file: file, pin: try self.cluster.pin(file, version: version), pieces: pieces)

@@ -14,8 +14,6 @@ package final class CallerRoles: Sendable {
   private let ownCredential: VerifiedCredential
   /// For a delegated cluster: the owners of the home and the root directory, as far as known.
   private let homeAndRootOwners: Mutex<Set<TreePath>> = Mutex([])
-  /// For a delegated cluster: the principals with a readcap of the home.
-  private let homeReaders: Mutex<Set<TreePath>> = Mutex([])
 
   init(
     log: ClusterLog, credentials: CredentialIndex, remotePrincipals: RemotePrincipals, ownCredential: VerifiedCredential
@@ -132,8 +130,7 @@ package final class CallerRoles: Sendable {
     return try await self.log.possiblyStaleRecord(.rootDirectory)?.attributes.part.rules.owner == credential.path
   }
 
-  /// Updates the owners of a delegated cluster's home, and the holders of its key. The parent cluster stores the home
-  /// and reports them.
+  /// Updates the owners of a delegated cluster's home. The parent cluster stores the home and reports them.
   ///
   /// - Parameters:
   ///   - home: the home's record.
@@ -144,11 +141,7 @@ package final class CallerRoles: Sendable {
       self.credentials.keepOnlyCopies()
     }
     self.homeAndRootOwners.withLock { $0 = Set([home.rules.owner, root?.rules.owner].compactMap { $0 }) }
-    self.homeReaders.withLock { $0 = Set(home.readcaps.map(\.principal)) }
   }
-
-  /// Whether a principal has a readcap for a delegated cluster's home, as far as this member knows.
-  func isHomeReader(_ path: TreePath) -> Bool { self.homeReaders.withLock { $0.contains(path) } }
 
   /// Whether a process is a filesystem service above the directory that this cluster serves, and not one of its own.
   package func isAncestorFilesystemService(_ credential: VerifiedCredential) -> Bool {
