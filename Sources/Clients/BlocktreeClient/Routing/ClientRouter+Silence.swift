@@ -20,6 +20,14 @@ extension ClientRouter {
   /// address is known, this happens only after the timeout of an operation. It then also ends transfers, which have no
   /// timeout of their own.
   func watchForSilence() async {
+    let (failures, report) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    await withDiscardingTaskGroup { group in
+      group.addTask { for await _ in failures { await StaleConnectionSweep(shared: self.shared).run() } }
+      await self.probeWaitingClusters { report.yield() }
+    }
+  }
+
+  private func probeWaitingClusters(onSilence: @escaping @Sendable () -> Void) async {
     var former: [ObjectIdentifier: UInt64] = [:]
     while (try? await Task.sleep(for: Self.watchInterval)) != nil {
       var present: [ObjectIdentifier: UInt64] = [:]
@@ -33,9 +41,9 @@ extension ClientRouter {
           }
           group.addTask {
             if watched.hasOtherAddress {
-              await cluster.closeIfSilent(watched.place, watched.connection)
-            } else if let timeout = self.configuration.timeout {
-              await cluster.closeIfSilent(watched.connection, for: timeout)
+              await cluster.closeIfSilent(watched.place, watched.connection, onSilence)
+            } else {
+              await cluster.closeIfSilent(watched.connection, for: self.configuration.timeout, onSilence)
             }
           }
         }
@@ -103,20 +111,26 @@ extension ClusterCaller {
     }
   }
 
-  fileprivate func closeIfSilent(_ place: ClusterEndpoints.Endpoint, _ connection: NodeConnection) async {
+  fileprivate func closeIfSilent(
+    _ place: ClusterEndpoints.Endpoint, _ connection: NodeConnection, _ onSilence: () -> Void
+  ) async {
     if await connection.respondsOrTransfersData(within: Self.probeTimeout) || Task.isCancelled {
       return await connection.closeSilentCompanion(within: Self.probeTimeout)
     }
+    onSilence()
     self.markUnresponsive(place)
     self.watchConnections.close(near: connection)
     connection.close()
   }
 
   /// Closes the connection to the only known address, once the process there has not answered for `timeout`.
-  fileprivate func closeIfSilent(_ connection: NodeConnection, for timeout: Duration) async {
+  fileprivate func closeIfSilent(_ connection: NodeConnection, for timeout: Duration?, _ onSilence: () -> Void) async {
     let start = AwakeInstant.now
-    let isAlive = await connection.respondsOrTransfersData(within: min(timeout, Self.probeTimeout))
-    if isAlive { await connection.closeSilentCompanion(within: min(timeout, Self.probeTimeout)) }
+    let patience = min(timeout ?? Self.probeTimeout, Self.probeTimeout)
+    let isAlive = await connection.respondsOrTransfersData(within: patience)
+    if !isAlive { onSilence() }
+    guard let timeout else { return }
+    if isAlive { await connection.closeSilentCompanion(within: patience) }
     if !Task.isCancelled, self.noteSilence(!isAlive, since: start) >= timeout { connection.closeAsUnresponsive() }
   }
 }
@@ -124,7 +138,7 @@ extension ClusterCaller {
 extension NodeConnection {
   /// Whether the process answers, or enough data still moves on the connection. On a slow connection, the health check
   /// or its answer may wait behind other data.
-  fileprivate func respondsOrTransfersData(within patience: Duration) async -> Bool {
+  func respondsOrTransfersData(within patience: Duration) async -> Bool {
     let former = await self.sentAndReceivedByteCountIfOpen
     if await self.isAlive(within: patience) { return true }
     guard let former, let present = await self.sentAndReceivedByteCountIfOpen else { return false }
