@@ -39,11 +39,15 @@ package final class LinkBroker: ConnectionBroker {
   private let awaitedConnections: AwaitedConnections?
   private let state: Mutex<IdentityAndHistory>
 
+  private static let unreachedHelperCountMax: Int = 256
+
   private struct IdentityAndHistory {
     var history: ReachabilityHistory
     /// The addresses where this process can be dialled.
     var addresses: [NetworkAddress] = []
     var identity: TransportSecurity.Identity
+    /// Helpers whose last dial has not succeeded. They are asked last. Of limited size.
+    var unreachedHelpers: Set<Helper> = []
 
     init(_ identity: TransportSecurity.Identity) { (self.history, self.identity) = (ReachabilityHistory(), identity) }
   }
@@ -94,72 +98,40 @@ package final class LinkBroker: ConnectionBroker {
 
   package func channel(to process: TreePath) async throws -> BrokeredChannel {
     do {
-      return try await self.connectThroughHelpers(process)
+      return try await self.channel(to: process, needsListener: false)
     } catch {
       if !Task.isCancelled { self.state.withLock { $0.history.failed(process, now: .now) } }
       throw error
     }
   }
 
-  private func connectThroughHelpers(_ process: TreePath) async throws -> BrokeredChannel {
-    if let connection = self.reverseConnections?.connection(to: process) {
+  /// Makes a channel with the help of other processes.
+  ///
+  /// - Parameter needsListener: whether the channel must lead to the listening port of the process, so that it can
+  ///   begin with a preamble.
+  func channel(to process: TreePath, needsListener: Bool) async throws -> BrokeredChannel {
+    if !needsListener, let connection = self.reverseConnections?.connection(to: process) {
       // The process keeps a connection to this one, so it can be asked directly.
-      return try await self.ask(connection, at: nil, about: process)
+      return try await self.ask(connection, at: nil, about: process, needsListener: false)
     }
-    return try await self.ask(await self.findHelpers(process).prefix(LinkLimits.helperCountMax), about: process)
-  }
-
-  private enum Outcome: Sendable {
-    case made(BrokeredChannel)
-    case failed(any Error)
-    /// It is time to ask the next helper as well.
-    case nextHelperDue
-  }
-
-  /// Asks one helper after the other. After a short wait for an answer, the next one is asked as well: the first may be
-  /// behind a firewall that silently drops packets. The first connection wins.
-  private func ask(_ helpers: ArraySlice<Helper>, about process: TreePath) async throws -> BrokeredChannel {
-    var rest = helpers
-    var failure: any Error = LinkError.notConnected(process)
-    let (pause, patience) = (LinkLimits.nextHelperDelay, self.limits.helperConnectTimeout)
-    return try await withThrowingTaskGroup(of: Outcome.self) { group in
-      var askedCount = 0
-      func askNextHelper() {
-        guard let helper = rest.popFirst() else { return }
-        askedCount += 1
-        group.addTask {
-          do { return .made(try await self.ask(helper, about: process, patience)) } catch { return .failed(error) }
-        }
-        group.addTask {
-          try? await Task.sleep(for: pause)
-          return .nextHelperDue
-        }
-      }
-      askNextHelper()
-      while askedCount > 0, let outcome = try await group.next() {
-        switch outcome {
-        case .nextHelperDue: askNextHelper()
-        case .failed(let error):
-          failure = error
-          askedCount -= 1
-          askNextHelper()
-        case .made(let channel):
-          group.cancelAll()
-          // Another helper may have made a connection, too.
-          while let other = try await group.next() {
-            if case .made(let other) = other { other.channel.close(promise: nil) }
-          }
-          return channel
-        }
-      }
-      group.cancelAll()
-      throw failure
+    let known = await self.findHelpers(process)
+    let unreached = self.state.withLock { $0.unreachedHelpers }
+    let helpers = known.filter { !unreached.contains($0) } + known.filter { unreached.contains($0) }
+    let attempts = helpers.prefix(LinkLimits.helperCountMax).map { helper -> ChannelRace.Attempt in
+      { try await self.ask(helper, about: process, needsListener: needsListener) }
     }
+    guard let channel = try await ChannelRace.run(attempts) else { throw LinkError.notConnected(process) }
+    return channel
   }
 
-  private func ask(
-    _ helper: Helper, about process: TreePath, _ patience: Duration
-  ) async throws -> BrokeredChannel {
+  private func ask(_ helper: Helper, about process: TreePath, needsListener: Bool) async throws -> BrokeredChannel {
+    try Task.checkCancellation()
+    // Note the helper before the dial, which is cancelled if another helper is faster.
+    self.state.withLock { state in
+      if state.unreachedHelpers.count >= Self.unreachedHelperCountMax { state.unreachedHelpers = [] }
+      state.unreachedHelpers.insert(helper)
+    }
+    let patience = self.limits.helperConnectTimeout
     var failure: any Error = LinkError.notConnected(process)
     for address in helper.addresses.prefix(LinkLimits.offeredAddressCountMax) {
       try Task.checkCancellation()
@@ -173,7 +145,14 @@ package final class LinkBroker: ConnectionBroker {
         continue
       }
       guard connection.peer.path != process else { break }
-      return try await self.ask(connection, at: address, about: process)
+      self.state.withLock { _ = $0.unreachedHelpers.remove(helper) }
+      do {
+        return try await self.ask(connection, at: address, about: process, needsListener: needsListener)
+      } catch let error as RPCError where error.code == .deadlineExceeded {
+        // The connection may be dead, because an address has changed. Use a new one for the next request.
+        connection.beginGracefulShutdown()
+        throw error
+      }
     }
     throw failure
   }
@@ -183,15 +162,17 @@ package final class LinkBroker: ConnectionBroker {
   /// - Parameter address: the address where the asked process was dialled, and can serve as a relay; nil when that
   ///   process has dialled this one.
   private func ask(
-    _ connection: NodeConnection, at address: NetworkAddress?, about process: TreePath
+    _ connection: NodeConnection, at address: NetworkAddress?, about process: TreePath, needsListener: Bool
   ) async throws -> BrokeredChannel {
     let token = LinkToken()
     let (known, identity) = self.state.withLock { ($0.addresses, $0.identity) }
-    let addresses = self.awaitedConnections == nil ? [] : known
+    let addresses = self.awaitedConnections == nil || needsListener ? [] : known
     let signed = try SignedOffer(
       DialBackOffer(to: process, token: token, at: addresses, nowMilliseconds: self.nowMilliseconds()),
       chain: identity.chain, key: identity.key)
-    guard let awaitedConnections else { return try await self.requestChannel(connection, at: address, signed) }
+    guard let awaitedConnections, !needsListener else {
+      return try await self.requestChannel(connection, at: address, signed, needsListener: needsListener)
+    }
     return try await awaitedConnections.withAwaitedConnection(token) {
       try await withThrowingTaskGroup(of: BrokeredChannel.self) { group in
         group.addTask { BrokeredChannel(try await awaitedConnections.waitForConnection(token), .reversed) }
@@ -217,12 +198,17 @@ package final class LinkBroker: ConnectionBroker {
 
   /// Sends the request to the helper, and makes the connection that its answer describes.
   private func requestChannel(
-    _ connection: NodeConnection, at address: NetworkAddress?, _ signed: SignedOffer
+    _ connection: NodeConnection, at address: NetworkAddress?, _ signed: SignedOffer, needsListener: Bool = false
   ) async throws -> BrokeredChannel {
     var options = CallOptions.defaults
     options.timeout = self.limits.helperAnswerTimeout
     let client = Blocktree_V1_LinkService.Client(wrapping: connection.client)
-    let response = try await client.connect(ConnectCall(signed).message, options: options)
+    var request = ConnectCall(signed).message
+    request.needsListener = needsListener
+    let response = try await client.connect(request, options: options)
+    guard response.leadsToListener || !needsListener else {
+      throw LinkError.notMade("\(connection.peer.path) runs an earlier release")
+    }
     switch response.way {
     case .reversed: throw TargetDialledBack()
     case .relay(let relay):

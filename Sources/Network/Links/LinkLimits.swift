@@ -61,7 +61,7 @@ package struct LinkLimits: Hashable, Sendable {
   /// How long a process is dialled before other processes are asked for help.
   package static let brokerDelay = Duration.milliseconds(300)
   /// The maximum number of processes that are asked for help with one connection.
-  package static let helperCountMax = 4
+  package static let helperCountMax = 16
   /// How long to wait for a helper before the next one is asked as well.
   package static let nextHelperDelay = Duration.milliseconds(300)
   /// The timeout for connecting to a helper.

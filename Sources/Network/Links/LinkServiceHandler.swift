@@ -46,8 +46,7 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
   private let reverseConnections: ReverseConnections
   private let outboundLinks: OutboundLinks
   private let tunnelBroker: TunnelBroker
-  /// Connects to the other processes of the same directory.
-  private let pool: ConnectionPool
+  private let onwardDialer: OnwardDialer
   private let dialer: Dialer
   private let connections: ServedConnections
   private let links: LinkStatusRegistry
@@ -66,14 +65,14 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
   ///   - connections: the connections of the server.
   package init(
     _ linkContext: LinkContext, kept: ReverseConnections, outboundLinks: OutboundLinks, tunnelBroker: TunnelBroker,
-    pool: ConnectionPool,
+    onwardDialer: OnwardDialer,
     dialer: Dialer, connections: ServedConnections, links: LinkStatusRegistry, limits: LinkLimits = LinkLimits()
   ) {
     self.linkContext = linkContext
     self.reverseConnections = kept
     self.outboundLinks = outboundLinks
     self.tunnelBroker = tunnelBroker
-    self.pool = pool
+    self.onwardDialer = onwardDialer
     self.dialer = dialer
     self.connections = connections
     self.links = links
@@ -106,8 +105,44 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
       try self.state.withLock { try $0.requests.begin(signer.path, mayUseReserve: mayUseReserve) }
     }
     defer { self.state.withLock { $0.requests.end(signer.path) } }
-    if call.signed.offer.target == self.own { return try await self.connectToCaller(call, signer) }
-    return isFirst ? try await self.forwardOfferingRelay(call, signer) : try await self.forward(call, from: sender)
+    let target = call.signed.offer.target
+    // Requests for onward connections only travel upwards, so they cannot loop.
+    let mayRelayOnward = isFirst && signer.kind == .process && self.home.isAncestor(of: signer.directory)
+    if request.needsListener {
+      guard mayRelayOnward else { throw LinkError.permissionDenied }
+      return try await self.relayOnward(to: target, for: signer, needsListener: true)
+    }
+    if target == self.own { return try await self.connectToCaller(call, signer) }
+    guard isFirst else { return try await self.forward(call, from: sender) }
+    do { return try await self.forwardOfferingRelay(call, signer) } catch let error as LinkError where mayRelayOnward {
+      switch error {
+      case .notConnected, .notMade: return try await self.relayOnward(to: target, for: signer, needsListener: false)
+      default: throw error
+      }
+    }
+  }
+
+  /// Connects to the target, and makes that connection one end of a tunnel for a process below.
+  private func relayOnward(
+    to target: TreePath, for caller: VerifiedCredential, needsListener: Bool
+  ) async throws -> Blocktree_V1_ConnectResponse {
+    // Tunnels to a relay carry the calls of other principals. They must not use up the process's own tunnels.
+    let account = needsListener ? caller.directory : caller.path
+    let tunnels = self.tunnelBroker
+    let tokens = try await self.withOperatorReserve(for: caller) { mayUseReserve in
+      try tunnels.prepareTunnel(for: account, to: target, mayUseReserve: mayUseReserve)
+    }
+    defer { tunnels.cancelIfUnused(tokens) }
+    let channel = try await self.onwardDialer.channel(to: target, needsListener: needsListener)
+    let isAccepted = try? await channel.eventLoop.submit { tunnels.acceptEnd(channel, tokens.target) }.get()
+    guard isAccepted == true, !Task.isCancelled else {
+      channel.close(promise: nil)
+      throw LinkError.notConnected(target)
+    }
+    return .with {
+      $0.relay = ConnectCall.TunnelRelay(process: self.own, addresses: [], token: tokens.caller).message
+      $0.leadsToListener = needsListener
+    }
   }
 
   /// Calls `take`, which uses a part of a limit that principals share. If the limit is reached, and the principal is an
@@ -191,7 +226,7 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     if let kept = self.reverseConnections.connection(to: process.path) { return kept }
     for address in process.addresses {
       let connection = try? await withTimeout(self.limits.helperConnectTimeout) {
-        try await self.pool.connection(to: address, expecting: process.path)
+        try await self.onwardDialer.broker.pool.connection(to: address, expecting: process.path)
       }
       if let connection { return connection }
     }
@@ -315,14 +350,20 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
       addresses.removeAll { $0 == known }
       addresses.insert(known, at: 0)
     }
-    for address in addresses {
-      let channel = try? await self.dialer.connectSocket(
-        to: address, beginningWith: .tunnel(relay.token), timeout: self.limits.callerDialTimeout)
-      guard let channel else { continue }
-      self.connections.serveWithoutWaiting(channel, kind: .relayed(via: relay.process))
-      return
+    let timeout = self.limits.callerDialTimeout
+    var attempts = addresses.map { address -> ChannelRace.Attempt in
+      { BrokeredChannel(try await self.dialer.connectSocket(to: address, timeout: timeout), .dialled) }
     }
-    throw LinkError.notMade("neither the caller nor \(relay.process) can be dialled")
+    // A process above may be able to dial the relay.
+    if directory != self.home {
+      attempts.append { try await self.onwardDialer.broker.channel(to: relay.process, needsListener: true) }
+    }
+    guard let channel = try? await ChannelRace.run(attempts)?.channel else {
+      throw LinkError.notMade("neither the caller nor \(relay.process) can be dialled")
+    }
+    // The token is valid for one connection, so only the winner sends it.
+    channel.writeAndFlush(ByteBuffer(bytes: Preamble.tunnel(relay.token).bytes), promise: nil)
+    self.connections.serveWithoutWaiting(channel, kind: .relayed(via: relay.process))
   }
 
   // MARK: ListLinks

@@ -114,13 +114,16 @@ package final class OutboundLinks: Sendable {
 /// Decides when to dial which connections; ``OutboundLinks`` dials them.
 struct OutboundLinkPlanner {
   private enum Link {
-    case dialling
+    case dialling(since: ContinuousClock.Instant)
     case open(any Channel, NetworkAddress)
     case resting(until: ContinuousClock.Instant, failureCount: Int)
 
     var isOpen: Bool { if case .open = self { true } else { false } }
     var isDialling: Bool { if case .dialling = self { true } else { false } }
   }
+
+  /// Without any connection upwards, further processes are dialled after this time: a firewall may let only one through.
+  private static let stalledDialAge: Duration = .milliseconds(750)
 
   private let limits: LinkLimits
   private var links: [TreePath: Link] = [:]
@@ -159,14 +162,17 @@ struct OutboundLinkPlanner {
     // A few connections upwards are enough: to the nearest directory with a process that can be reached.
     for directory in wanted.ancestors where !directory.isEmpty {
       let openCount = directory.count { self.links[$0.path]?.isOpen ?? false }
-      let diallingCount = directory.count { self.links[$0.path]?.isDialling ?? false }
+      let diallingCount = directory.count { process in
+        guard case .dialling(let start)? = self.links[process.path] else { return false }
+        return self.isConnectedToAncestor || now - start < Self.stalledDialAge
+      }
       let free = directory.filter { self.mayDial($0.path, now) }.shuffled(using: &random)
       places += free.prefix(max(0, LinkLimits.ancestorConnectionCount - openCount - diallingCount))
       if openCount > 0 { break }
     }
     places += self.chooseDescendantsToDial(wanted.disconnectedDescendants, now, using: &random)
     for place in places { self.failureCounts[place.path] = self.failureCount(of: place.path) }
-    for place in places { self.links[place.path] = .dialling }
+    for place in places { self.links[place.path] = .dialling(since: now) }
     return Array(places)
   }
 

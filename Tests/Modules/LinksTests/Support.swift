@@ -71,6 +71,8 @@ final class LinkProcess: Sendable {
   let kept: ReverseConnections
   let tunnelBroker: TunnelBroker
   let broker: LinkBroker
+  /// Connects with the help of `broker`.
+  let pool: ConnectionPool
   let outboundLinks: OutboundLinks
   let registry = LinkStatusRegistry()
   let heard = Mutex<[String]>.Box()
@@ -79,11 +81,12 @@ final class LinkProcess: Sendable {
   /// - Parameters:
   ///   - ancestors: Processes that it stays connected to and asks for help; those of the nearest directory first.
   ///   - isolated: Processes below that do not know this process's address.
+  ///   - known: The addresses of processes that it may dial for processes below.
   ///   - drainTime: See `TransportLimits`.
   ///   - published: The published addresses of callers.
   init(
     _ domain: TestDomain, _ path: String, ancestors: [[LinkProcess]] = [], isolated: [LinkProcess] = [],
-    limits: LinkLimits = .patient, drainTime: Duration = .seconds(30),
+    known: [TreePath: NetworkAddress] = [:], limits: LinkLimits = .patient, drainTime: Duration = .seconds(30),
     published: @escaping @Sendable (VerifiedCredential) -> [NetworkAddress] = { _ in [] }
   ) async throws {
     let own = try TreePath(parsing: path)
@@ -138,11 +141,18 @@ final class LinkProcess: Sendable {
       return OutboundLinks.CandidatePeers(siblings: [], ancestors: places, isolated: [below])
     }
     let broker = self.broker
+    self.pool = ConnectionPool(Dialer(self.security, group: group, broker: broker))
     let handler = LinkServiceHandler(
       LinkServiceHandler.LinkContext(
-        own: own, verifier: ChainVerifier(root: domain.root), addresses: { broker.ownAddresses }, siblings: { [] },
+        own: own, verifier: ChainVerifier(root: domain.root), addresses: { broker.ownAddresses },
+        siblings: { [kept = self.kept] in
+          kept.connections.filter { $0.peer.directory == own.parent }.map { .init(path: $0.peer.path, addresses: []) }
+        },
         publishedAddresses: { published($0) }, mayList: { _ in true }, now: { .now }),
-      kept: self.kept, outboundLinks: self.outboundLinks, tunnelBroker: self.tunnelBroker, pool: self.broker.pool,
+      kept: self.kept, outboundLinks: self.outboundLinks, tunnelBroker: self.tunnelBroker,
+      onwardDialer: OnwardDialer(pool: self.pool, broker: broker, dialer: self.dialer, limits: limits) {
+        known[$0].map { [$0] } ?? []
+      },
       dialer: self.dialer,
       connections: self.transport.connections, links: self.registry, limits: limits)
     self.server = GRPCServer(transport: self.transport, services: [WhoService(heard: self.heard), handler])
@@ -159,6 +169,7 @@ final class LinkProcess: Sendable {
       group.addTask { try await self.server.serve() }
       group.addTask { await self.kept.run() }
       group.addTask { await self.broker.run() }
+      group.addTask { await self.pool.run() }
       group.addTask {
         if let address = try? await self.address { self.broker.setOwnAddresses([address]) }
         await self.outboundLinks.run()

@@ -169,6 +169,16 @@ struct UplinkTests {
     #expect(third.count == 1)
   }
 
+  @Test("While no process above answers, further ones are dialled before the first dials time out")
+  mutating func stalled() throws {
+    var machine = OutboundLinkPlanner(LinkLimits())
+    let wanted = OutboundLinks.CandidatePeers(siblings: [], ancestors: [try (1...5).map { try Self.place("/n\($0)") }])
+    let counts = (0..<4).map {
+      machine.chooseProcessesToDial(wanted, now: self.start + .seconds($0), using: &self.random).count
+    }
+    #expect(counts == [2, 2, 1, 0])
+  }
+
   @Test("After a while, a process connects to each directory below that does not connect to it")
   mutating func below() throws {
     let limits = LinkLimits()

@@ -156,6 +156,35 @@ struct FirewallTests {
     }
   }
 
+  @Test("a process that can dial only its parent starts, restarts, and serves a download whose caller moves")
+  func onlyParent() async throws {
+    try await DaemonCluster.with(1, on: .namespaces, spare: 3, [2: .firewalled]) { cluster in
+      _ = try await Self.addSite(cluster)
+      try await cluster.btrpc("mkdir", "/site/inner")
+      let inner = try await cluster.enroll(in: "/site/inner")
+      try await cluster.separate(inner, 0)
+      try await cluster.start(inner)
+      try await cluster.stop(inner)
+      try await cluster.start(inner)
+      let size = 8 << 20
+      try await cluster.withClient { client in
+        try await eventually("the process stores a file") {
+          (try? await client.write([UInt8](repeating: 1, count: size), to: "/site/inner/file")) != nil
+        }
+      }
+      // The pipe holds up the download until the caller has another address.
+      let script = """
+        set -- "$1" $(ip -4 -brief address show eth0)
+        "$0" --profile "$1" cat /site/inner/file | {
+          head -c 1; ip address delete $4 dev eth0 && ip address add ${4%.*}.99/24 dev eth0 && cat
+        } | wc -c
+        """
+      let (program, arguments) = try cluster.command(
+        at: cluster.reservePlace(), "sh", ["-c", script, Program.path(of: "btrpc"), cluster.profileDirectory])
+      #expect(try await Program.succeed(program, arguments).lines == ["\(size)"])
+    }
+  }
+
   @Test("a site is reached again after its router has changed its address and forgotten all connections")
   func renumbered() async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 2, [1: .translated(1), 2: .translated(1)]) { cluster in

@@ -81,9 +81,9 @@ struct NodeLinks: Sendable {
   ///
   /// - Parameter operators: the operators, who may list the connections; nil to allow only the processes next to this
   ///   one and above it.
-  func handler(_ outboundLinks: OutboundLinks, _ transport: NodeServerTransport, _ operators: Operators?)
-    -> LinkServiceHandler
-  {
+  func handler(
+    _ outboundLinks: OutboundLinks, _ transport: NodeServerTransport, _ operators: Operators?, pool: ConnectionPool
+  ) -> LinkServiceHandler {
     let (own, home, broker, known, verifier) = (self.own, self.home, self.broker, self.knownProcesses, self.verifier)
     return LinkServiceHandler(
       LinkServiceHandler.LinkContext(
@@ -95,7 +95,7 @@ struct NodeLinks: Sendable {
           return credential.kind == .process && credential.directory.isSameOrAncestor(of: home)
         }, now: WallClock.date), kept: self.reverseConnections, outboundLinks: outboundLinks,
       tunnelBroker: self.tunnelBroker,
-      pool: self.broker.pool,
+      onwardDialer: OnwardDialer(pool: pool, broker: broker, dialer: self.dialer) { await known.addresses(of: $0) },
       dialer: self.dialer, connections: transport.connections, links: self.registry)
   }
 }
@@ -143,7 +143,7 @@ extension KnownProcesses {
   }
 
   /// The processes that may help to reach another one. Processes above both come first, the nearest of them at the
-  /// beginning, because both can probably dial them.
+  /// beginning, because both can probably dial them. The other processes above this one come last.
   fileprivate func helpers(for process: TreePath, home: TreePath) async -> [LinkBroker.Helper] {
     var directories: [TreePath] = []
     var next = process.parent
@@ -156,7 +156,18 @@ extension KnownProcesses {
     if places.isEmpty, let directory = process.parent {
       places = await self.queryProcesses?(directory.parent ?? directory, nil) ?? []
     }
+    for directory in sequence(first: home, next: \.parent).dropFirst() where !common.contains(directory) {
+      places += self.allProcesses(in: directory).shuffled()
+    }
     return places.filter { !$0.addresses.isEmpty }.map { LinkBroker.Helper(path: $0.path, addresses: $0.addresses) }
+  }
+
+  /// The addresses of any process of the domain. Asks other processes if none is known.
+  fileprivate func addresses(of process: TreePath) async -> [NetworkAddress] {
+    guard let directory = process.parent else { return [] }
+    let known = self.allProcesses(in: directory).filter { $0.path == process }.flatMap(\.addresses)
+    if !known.isEmpty { return known }
+    return await self.queryProcesses?(directory, nil).first { $0.path == process }?.addresses ?? []
   }
 
   /// The addresses that a principal has published in its credential file.

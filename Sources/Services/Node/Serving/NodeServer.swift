@@ -57,7 +57,8 @@ extension Node {
           clients.hub, clients.messagePermissions, own: context.identity.credential.path, addresses: addresses),
       ]
     }
-    handlers.append(links.handler(outboundLinks, transport, components.clients?.discovery.operators))
+    handlers.append(
+      links.handler(outboundLinks, transport, components.clients?.discovery.operators, pool: context.network.pool))
     var interceptors: [any ServerInterceptor] = [FailureInterceptor(logger: self.logger)]
     if components.clients != nil {
       interceptors = self.traceInterceptors + interceptors
