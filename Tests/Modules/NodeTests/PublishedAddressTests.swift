@@ -13,11 +13,13 @@ import Trust
 struct PublishedAddressTests {
   private func published(
     described: String, advertised: [String], listen: String? = nil, advertise: [String]? = nil,
-    listening: [String]
+    listening: [String], edit: (inout StoredNodeState) -> Void = { _ in }
   ) async throws -> [String] {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
-    let storedState = StoredNodeState(listen: described, advertise: advertised)
+    var storedState = StoredNodeState(listen: described, advertise: advertised)
+    edit(&storedState)
+    storedState.pairAddresses()
     try storedState.write(to: directory.stateFile)
     var flags: NodeConfiguration.Flags = [:]
     if let listen { flags["listen"] = .string(listen) }
@@ -41,6 +43,29 @@ struct PublishedAddressTests {
     let addresses = try await self.published(
       described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "127.0.0.2:0", listening: ["127.0.0.2:7002"])
     #expect(addresses == ["127.0.0.2:7002"])
+  }
+
+  @Test(
+    "After an edit of 'listen' in node.json, the published address follows if it named the former socket",
+    arguments: [
+      ("127.0.0.1:7001", "127.0.0.1:7001", "127.0.0.2:7002", "127.0.0.2:7002"),
+      ("0.0.0.0:7001", "127.0.0.5:7001", "0.0.0.0:7002", "127.0.0.5:7002"),
+      ("127.0.0.1:7001", "127.0.0.1:7009", "127.0.0.1:7002", "127.0.0.1:7009"),
+      ("0.0.0.0:7001", "router.example.org:7001", "0.0.0.0:7002", "router.example.org:7001"),
+    ])
+  func edited(former: String, advertised: String, listen: String, expected: String) async throws {
+    let addresses = try await self.published(described: former, advertised: [advertised], listening: [listen]) {
+      $0.listen = listen
+    }
+    #expect(addresses == [expected])
+  }
+
+  @Test("An address that was edited together with 'listen' is published as it is")
+  func bothEdited() async throws {
+    let addresses = try await self.published(
+      described: "0.0.0.0:7001", advertised: ["127.0.0.1:7001"], listening: ["0.0.0.0:7002"]
+    ) { ($0.listen, $0.advertise) = ("0.0.0.0:7002", ["127.0.0.5:7001"]) }
+    #expect(addresses == ["127.0.0.5:7001"])
   }
 
   @Test("The setting for the published address has priority")

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import Filesystem
 internal import Inodes
@@ -148,14 +149,18 @@ extension AddressPublisher {
   static func addressesToPublish(
     _ configuration: NodeConfiguration, _ storedState: StoredNodeState, listening: [NetworkAddress]
   ) throws -> [NetworkAddress] {
-    let described = try ListenAddress(parsing: storedState.listen)
-    // `advertise` may have been derived from the former address to listen on. Ignore it if the process now listens
-    // elsewhere.
-    let derived = [try LocalAddress.advertised(for: described)]
-    let isOutdated = configuration.advertise == derived && configuration.listen != described
-    if let advertise = configuration.advertise, !advertise.isEmpty, !isOutdated { return advertise }
+    let pair = storedState.pairedAddresses.flatMap { $0.advertise == storedState.advertise ? $0 : nil }
+    let described = try ListenAddress(parsing: pair?.listen ?? storedState.listen)
+    var knownHost: String?
+    if let advertise = configuration.advertise, let first = advertise.first {
+      // If `advertise` only names the former address to listen on, it follows `listen`.
+      guard configuration.listen != described, advertise.count == 1, try LocalAddress.names(first, socket: described)
+      else { return advertise }
+      if described.isWildcard || !first.isLoopback && LocalAddress.isOwnIPAddress(first.host) { knownHost = first.host }
+    }
     return try listening.map { address in
-      try LocalAddress.advertised(for: ListenAddress(host: configuration.listen.host, port: address.port))
+      try LocalAddress.advertised(
+        for: ListenAddress(host: configuration.listen.host, port: address.port), reachedAt: knownHost)
     }
   }
 }

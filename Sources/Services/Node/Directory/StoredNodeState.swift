@@ -42,11 +42,19 @@ struct StoredNodeState: Codable, Hashable, Sendable {
     var file: String
   }
 
+  /// Values of `listen` and `advertise` that belong together.
+  struct AddressPair: Codable, Hashable, Sendable {
+    var listen: String
+    var advertise: [String]
+  }
+
   var version = StoredNodeState.currentVersion
   /// The address where the node listens, unless the configuration sets another; `host:port`.
   var listen: String
   /// The addresses that other processes should dial, `host:port`.
   var advertise: [String]
+  /// Both values at the last change of `advertise`. Shows whether `listen` alone was edited since.
+  var pairedAddresses: AddressPair?
   /// The domain's name in DNS.
   var dns: DNS?
   /// The generation that this process belongs to; nil for a process that joined the root's cluster, or does not know it
@@ -77,7 +85,7 @@ struct StoredNodeState: Codable, Hashable, Sendable {
 
   private enum CodingKeys: String, CodingKey {
     case version, listen, advertise, dns, generation, sectorSize, startFrom, readcaps, directory, above, claim
-    case claimedGeneration, completedRecovery
+    case claimedGeneration, completedRecovery, pairedAddresses
   }
 
   /// Whether a member of the file belongs to the state, and is not a group of settings.
@@ -90,6 +98,13 @@ struct StoredNodeState: Codable, Hashable, Sendable {
   init(listen: String, advertise: [String]) {
     self.listen = listen
     self.advertise = advertise
+    self.pairAddresses()
+  }
+
+  /// Records that a new `advertise` belongs to the present `listen`.
+  mutating func pairAddresses() {
+    guard self.pairedAddresses?.advertise != self.advertise else { return }
+    self.pairedAddresses = AddressPair(listen: self.listen, advertise: self.advertise)
   }
 
   init(readingFrom path: String) throws(NodeError) {

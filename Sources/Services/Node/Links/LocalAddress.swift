@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
+internal import NIOCore
 internal import Transport
 internal import Trust
 
@@ -42,6 +43,17 @@ enum LocalAddress {
     if bind(file, found.pointee.ai_addr, found.pointee.ai_addrlen) == 0 { return true }
     guard errno == EADDRINUSE || errno == EACCES else { throw NodeError.systemError("bind", "\(address)") }
     return false
+  }
+
+  /// Whether an address names a listening socket of this machine itself, and not a router or a proxy in front of it.
+  static func names(_ address: NetworkAddress, socket: ListenAddress) throws(NodeError) -> Bool {
+    if try address == Self.advertised(for: socket) { return true }
+    return socket.isWildcard && address.port == socket.port && Self.isOwnIPAddress(address.host)
+  }
+
+  static func isOwnIPAddress(_ host: String) -> Bool {
+    (try? SocketAddress(ipAddress: host, port: 0)) != nil
+      && (try? Self.isFree(ListenAddress(host: host, port: 0))) != nil
   }
 
   /// The address that other machines may dial. If the process listens on all addresses, prefers the host by which other

@@ -21,6 +21,8 @@ extension Node {
   /// The addresses at which other processes should dial this one. Waits until they are known; nil when they never will
   /// be.
   func dialableAddressesOnceKnown(_ transport: NodeServerTransport) throws -> @Sendable () async -> [NetworkAddress]? {
+    // The process must also start on a full disk.
+    _ = try? StoredNodeState.update(in: self.directory) { $0.pairAddresses() }
     let storedState = try StoredNodeState(readingFrom: self.directory.stateFile)
     let (configuration, logger) = (self.configuration, self.logger)
     return {

@@ -36,8 +36,10 @@ package struct Enrollment: Sendable {
       storedState = try StoredNodeState.update(in: self.directory) { present in
         if let new {
           (present.listen, present.advertise) = (new.listen, new.advertise)
+          present.pairedAddresses = new.pairedAddresses
         } else if let advertise {
           present.advertise = ["\(advertise)"]
+          present.pairedAddresses = .init(listen: present.listen, advertise: present.advertise)
         }
       }
     } else {
