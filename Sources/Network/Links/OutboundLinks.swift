@@ -122,7 +122,7 @@ struct OutboundLinkPlanner {
     var isDialling: Bool { if case .dialling = self { true } else { false } }
   }
 
-  /// Without any connection upwards, further processes are dialled after this time: a firewall may let only one through.
+  /// Without any connection upwards, further processes are dialled after this time: a firewall may allow only one.
   private static let stalledDialAge: Duration = .milliseconds(750)
 
   private let limits: LinkLimits
