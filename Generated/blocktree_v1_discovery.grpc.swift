@@ -111,7 +111,7 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > Answers about a service that programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -209,7 +209,7 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > Answers about a service that programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -305,7 +305,7 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > Answers about a service that programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -525,7 +525,7 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > Answers about a service that programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -646,7 +646,7 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+        /// > Answers about a service that programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -777,7 +777,7 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+    /// > Answers about a service that programs can host may be cached for two seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -892,7 +892,7 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+    /// > Answers about a service that programs can host may be cached for two seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;

@@ -171,10 +171,10 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
         /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones.
+        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CallRequest` messages.
@@ -361,10 +361,10 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
         /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones.
+        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -549,10 +549,10 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
         /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones.
+        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CallRequest` message.
@@ -989,10 +989,10 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
         /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones.
+        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1222,10 +1222,10 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
         /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones.
+        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1502,10 +1502,10 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
     /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-    /// > messages nor get forwarded ones.
+    /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1746,10 +1746,10 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
     /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-    /// > messages nor get forwarded ones.
+    /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -754,7 +754,8 @@ public nonisolated struct Blocktree_V1_ServiceHost: Sendable {
   /// The path of the process that the program is attached to.
   public var process: String = String()
 
-  /// The address of the program, as in `Registered.actor`. Empty for an exposed gRPC server.
+  /// The address of the program, as in `Registered.actor`. Empty for exposed gRPC servers, which have one entry for
+  /// each service and process.
   public var actor: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -53,7 +53,8 @@ struct Btrpc: AsyncParsableCommand {
       CommandGroup(
         name: "Inside",
         subcommands: [
-          ProcessStatusCommand.self, FindProcessesCommand.self, RoutesCommand.self, ConnectionsCommand.self,
+          ProcessStatusCommand.self, FindProcessesCommand.self, ServicesCommand.self, RoutesCommand.self,
+          ConnectionsCommand.self,
           ForwardCommand.self,
           SectorCommand.self, Rpc.self,
         ]),

@@ -11,8 +11,11 @@ internal import Trust
 package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServiceProtocol {
   private let responder: DiscoveryResponder
   private let routes: any RouteListProvider
+  private let hosted: HostedServiceSearch?
 
-  package init(_ answers: DiscoveryResponder, routes: any RouteListProvider) {
+  /// - Parameter hosted: nil to answer from credential files alone.
+  package init(_ answers: DiscoveryResponder, routes: any RouteListProvider, hosted: HostedServiceSearch? = nil) {
+    self.hosted = hosted
     self.responder = answers
     self.routes = routes
   }
@@ -21,7 +24,9 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
     request: Blocktree_V1_FindRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindResponse {
     let query = try FindQuery(request)
-    return try await self.responder.find(query, by: context.caller).message(self.responder.knownCredentialDigest)
+    var answer = try await self.responder.find(query, by: context.caller)
+    if let hosted { answer = try await hosted.complete(answer, to: query, by: context.caller) }
+    return answer.message(self.responder.knownCredentialDigest)
   }
 
   package func readCredential(

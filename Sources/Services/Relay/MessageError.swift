@@ -3,6 +3,7 @@
 internal import GRPCCore
 package import GRPCProtobuf
 internal import Transport
+package import Trust
 
 /// Why a message was not delivered, or a program could not attach.
 package enum MessageError: Error, Hashable, Sendable {
@@ -12,6 +13,10 @@ package enum MessageError: Error, Hashable, Sendable {
   case tooLarge(field: String, limit: Int, found: Int)
   /// No program at this process hosts the service.
   case noSuchService
+  /// No program was found for the service, but this member could not be asked. The message was not delivered.
+  case noReachableHost(TreePath)
+  /// The message cannot be forwarded to this process, and was not delivered.
+  case unreachable(TreePath)
   /// The address has no living actor.
   case noSuchActor
   /// Too many messages are waiting for the program, or are in flight from this sender. A retry may succeed.
@@ -37,6 +42,15 @@ extension MessageError: StatusConvertible {
         .invalidArgument, "A field is too large.", reason: "TOO_LARGE",
         ["field": field, "limit": "\(limit)", "found": "\(found)"])
     case .noSuchService: .init(.notFound, "No program hosts the service here.", reason: "NO_SUCH_SERVICE")
+    case .noReachableHost(let member):
+      // With this reason, clients try the other processes themselves.
+      .init(
+        .notFound, "No program hosts the service at a member that can be asked.", reason: "NO_SUCH_SERVICE",
+        ["unreachable": "\(member)"])
+    case .unreachable(let process):
+      .init(
+        .unavailable, "The message cannot be forwarded to the program's process.", reason: "PEER_UNREACHABLE",
+        ["path": "\(process)"])
     case .noSuchActor:
       .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")
     case .mailboxFull:

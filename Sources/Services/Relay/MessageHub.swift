@@ -64,6 +64,11 @@ package final class MessageHub: Sendable {
   /// The services that are hosted now, sorted by name.
   package var services: [Service] { self.state.withLock { $0.groups.keys.sorted() } }
 
+  /// The programs that host a service now.
+  func programs(hosting service: Service) -> [ActorRef<MailboxMessage>] {
+    self.state.withLock { $0.groups[service] }?.members ?? []
+  }
+
   // MARK: Programs
 
   /// Hosts services while `body` runs.
@@ -164,6 +169,9 @@ package final class MessageHub: Sendable {
       // Only programs accept these messages.
       guard let program = actor.taking(MailboxMessage.self) else { throw .refused("") }
       return [program]
+    case .host(let address, let service, let scope):
+      guard scope == self.processDirectory else { throw .noSuchService }
+      return self.programs(hosting: service).filter { $0.address == address }
     }
   }
 
@@ -298,8 +306,15 @@ package enum MessageDestination: Hashable, Sendable {
   case service(Service, in: TreePath)
   /// One attached program.
   case actor(ActorAddress)
+  /// One attached program, as a host of the service in this directory.
+  case host(ActorAddress, of: Service, in: TreePath)
 
-  var service: Service? { if case .service(let service, _) = self { service } else { nil } }
+  var service: Service? {
+    switch self {
+    case .service(let service, _), .host(_, let service, _): service
+    case .actor: nil
+    }
+  }
 
   /// The error when no program matches.
   var notFoundError: MessageError { if case .service = self { .noSuchService } else { .noSuchActor } }

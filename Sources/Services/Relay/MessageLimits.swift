@@ -50,6 +50,12 @@ package enum MessageLimits {
   package static let actorsPerWaitMax = 64
   /// Actors awaited at one process.
   package static let awaitedActorsMax = 65_536
+  /// Messages that a member has forwarded, and whose results it awaits.
+  static let forwardedMessagesMax: Int = 2_048
+  /// Size of a list of hosts, in bytes.
+  static let hostListByteCountMax: Int = 1 << 20
+  /// How long another process may take to accept a connection, or to list its programs.
+  package static let peerTimeout: Duration = .seconds(2)
   package static let actorEndWaitMax = Duration.seconds(60)
   package static let timeoutMax = Duration.seconds(600)
   package static let timeoutDefault = Duration.seconds(10)

@@ -11,6 +11,7 @@ extension MessageRelayServiceHandler: SingleRequestMethodProvider {
       .init(Blocktree_V1_RelayService.Method.WatchActors.descriptor) {
         try await self.watchActors(request: $0, context: $1)
       },
+      .init(Blocktree_V1_RelayService.Method.Forward.descriptor) { try await self.forward(request: $0, context: $1) },
     ]
   }
 }

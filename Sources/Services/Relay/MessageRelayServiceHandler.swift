@@ -2,7 +2,6 @@
 
 internal import Actors
 package import BlocktreeSchema
-internal import Foundation
 package import GRPCCore
 internal import Support
 internal import SwiftProtobuf
@@ -53,17 +52,20 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   private let hub: MessageHub
   private let permissions: MessagePermissions
   private let own: BuiltInMessageServices
+  /// Nil if the hub is not part of a domain's directory.
+  private let router: MessageRouter?
   /// Nil if tracing is off.
   private let traces: TraceRecorder?
 
   /// - Parameter own: the process's own services that accept messages.
   package init(
     _ hub: MessageHub, _ permissions: MessagePermissions, own: BuiltInMessageServices = BuiltInMessageServices(),
-    traces: TraceRecorder? = nil
+    router: MessageRouter? = nil, traces: TraceRecorder? = nil
   ) {
     self.hub = hub
     self.permissions = permissions
     self.own = own
+    self.router = router
     self.traces = traces
   }
 
@@ -97,25 +99,54 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
       guard scope == self.hub.processDirectory else { throw MessageError.noSuchService }
       answer = try await self.own.call(service, payload, context)
     } else {
-      answer = try await self.hub.call(
-        destination, from: sender, payload,
-        within: try Duration(timeout: request.timeoutMs) ?? MessageLimits.timeoutDefault)
+      answer = try await self.deliverOrForward(
+        AddressedMessage(to: destination, from: sender, payload, timeoutMs: request.timeoutMs, isCall: true))
     }
-    return .with {
-      $0.payload.typeName = answer.typeName
-      $0.payload.data = Data(answer.data)
-    }
+    return .with { $0.payload = answer.message }
   }
 
   package func send(
     request: Blocktree_V1_SendRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SendResponse {
     let caller = try self.confirmedCaller(context)
-    try await self.hub.sendAndAwaitReceipt(
-      MessageDestination(scope: request.scope, service: request.service, actor: request.actor),
+    let message = try AddressedMessage(
+      to: MessageDestination(scope: request.scope, service: request.service, actor: request.actor),
       from: self.senderWithOrigin(caller, request.hasOrigin ? MessageOrigin(FastOrigin(request.origin)) : nil),
-      MessagePayload(FastPayload(request.payload)), lifetime: try Duration(timeout: request.timeoutMs))
+      MessagePayload(FastPayload(request.payload)), timeoutMs: request.timeoutMs, isCall: false)
+    _ = try await self.deliverOrForward(message)
     return .init()
+  }
+
+  private func deliverOrForward(_ message: AddressedMessage) async throws -> MessagePayload {
+    do {
+      return try await message.deliver(at: self.hub)
+    } catch let error as MessageError where error == message.destination.notFoundError {
+      guard let router else { throw error }
+      return try await router.forward(message)
+    }
+  }
+
+  package func forward(
+    request: Blocktree_V1_ForwardRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ForwardResponse {
+    let caller = try self.confirmedCaller(context)
+    guard let router, router.scope.isFellowMember(caller) else { throw MessageError.permissionDenied }
+    // The hub has only programs, so a stated sender reaches neither the process's own services nor a third member.
+    let answer = try await AddressedMessage(request).deliver(at: self.hub)
+    return .with { $0.payload = answer.message }
+  }
+
+  package func listHosts(
+    request: Blocktree_V1_ListHostsRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListHostsResponse {
+    let caller = try self.confirmedCaller(context)
+    let service = request.service.isEmpty ? nil : try Service(message: request.service)
+    guard let router, try TreePath(message: request.scope) == self.hub.processDirectory else {
+      throw MessageError.noSuchService
+    }
+    if service == nil { try await router.scope.requireListPermission(caller) }
+    if request.isLocal { return router.directory.localHosts(of: service) }
+    return await router.directory.hosts(of: service, at: try await router.scope.processes())
   }
 
   package func session(
@@ -240,10 +271,12 @@ extension ActorAddress {
 }
 
 extension MessageDestination {
-  /// Parses the destination of a request: a service or an actor.
+  /// Parses the destination of a request: a service, an actor, or both.
   init(scope: String, service: String, actor: String) throws(MessageError) {
     if actor.isEmpty {
       self = .service(try Service(message: service), in: try TreePath(message: scope))
+    } else if !scope.isEmpty, !service.isEmpty {
+      self = try .host(ActorAddress(message: actor), of: Service(message: service), in: TreePath(message: scope))
     } else {
       guard scope.isEmpty, service.isEmpty else { throw .invalid(field: "actor") }
       self = .actor(try ActorAddress(message: actor))

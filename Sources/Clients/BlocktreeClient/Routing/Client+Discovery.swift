@@ -19,7 +19,7 @@ public enum FindKind: Hashable, Sendable {
 public struct FoundProcess: Hashable, Sendable {
   /// The path of its credential.
   public var path: String
-  /// The names of the services that it hosts.
+  /// The services that its credential names. ``Client/hosts(of:in:)`` lists those of attached programs.
   public var services: [String]
   /// The addresses that it has published, as `host:port`.
   public var addresses: [String]
@@ -127,9 +127,21 @@ extension Client {
     var lifetime = query.emptyResultLifetime
     if kind == .nearest, found.processes.isEmpty, let nearest = query.nearestAbove, let directory = nearest.directory {
       steps.append(FindStep(directory: query.asked, process: nil, event: .fallback(to: directory)))
-      found = nearest
+      found = nearest.following(found)
     } else if found.processes.isEmpty, let nearest = query.nearestAbove {
       lifetime = min(nearest.lifetime, lifetime ?? nearest.lifetime)
+    }
+    // The search began below the root's cluster. Programs may host the service further up.
+    if kind == .nearest, found.processes.isEmpty, let service, !Service.all.contains(where: { $0.name == service }),
+      let above = query.top?.parent
+    {
+      do {
+        let result = try await self.ask(kind, service, above.description, above).result
+        let joined = FindResult(found: result.found.following(found), steps: steps + result.steps)
+        return ProcessSearchCache.Answer(result: joined, learned: nil)
+      } catch let error as BlocktreeError {
+        if error.code != .permissionDenied { found.isStale = true }
+      }
     }
     if let directory = found.directory.flatMap({ try? TreePath(parsing: $0) }) {
       let isInScope = kind == .contained ? directory == parsed : directory.isSameOrAncestor(of: parsed)
@@ -202,7 +214,8 @@ extension Client {
         if query.kind == .nearest, redirect.hasNearestAbove {
           let nearest = try FoundProcesses(redirect.nearestAbove)
           if nearest.isCredible(from: attempt.cluster.home) {
-            query.nearestAbove = nearest
+            // A cluster without such processes does not hide those of a cluster further up.
+            if !nearest.processes.isEmpty || query.nearestAbove?.directory == nil { query.nearestAbove = nearest }
             query.answered(by: attempt.cluster.home, at: scope)
           }
         }
@@ -299,6 +312,13 @@ extension FoundProcesses {
   fileprivate func isCredible(from answering: TreePath) -> Bool {
     guard let directory = self.directory.flatMap({ try? TreePath(parsing: $0) }) else { return true }
     return answering.isSameOrAncestor(of: directory)
+  }
+
+  /// This result as the fallback for an empty one from further down, which may have missed nearer processes.
+  fileprivate func following(_ empty: FoundProcesses) -> FoundProcesses {
+    var result = self
+    result.isStale = self.isStale || empty.isStale
+    return result
   }
 
   /// This result without any processes.

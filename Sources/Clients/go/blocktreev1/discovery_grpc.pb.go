@@ -21,7 +21,7 @@ type DiscoveryServiceClient interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+	// Answers about a service that programs can host may be cached for two seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -92,7 +92,7 @@ type DiscoveryServiceServer interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Only principals of the domain find the latter. Their answers about such a service may be cached for two seconds.
+	// Answers about a service that programs can host may be cached for two seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;

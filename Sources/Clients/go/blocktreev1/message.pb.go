@@ -1766,7 +1766,8 @@ type ServiceHost struct {
 	Kind ServiceKind `protobuf:"varint,2,opt,name=kind,proto3,enum=blocktree.v1.ServiceKind" json:"kind,omitempty"`
 	// The path of the process that the program is attached to.
 	Process string `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
-	// The address of the program, as in `Registered.actor`. Empty for an exposed gRPC server.
+	// The address of the program, as in `Registered.actor`. Empty for exposed gRPC servers, which have one entry for
+	// each service and process.
 	Actor string `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
 }
 

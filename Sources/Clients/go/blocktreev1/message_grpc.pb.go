@@ -22,10 +22,10 @@ type RelayServiceClient interface {
 	//
 	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
 	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-	// messages nor get forwarded ones.
+	// messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
 	// Delivers a message without a reply. Answered when the program has received the message, which does not mean that it
 	// has handled it. If the connection to the program breaks before that, the sender gets ACTOR_STOPPED.
@@ -198,10 +198,10 @@ type RelayServiceServer interface {
 	//
 	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
 	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-	// messages nor get forwarded ones.
+	// messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED.
+	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
 	Call(context.Context, *CallRequest) (*CallResponse, error)
 	// Delivers a message without a reply. Answered when the program has received the message, which does not mean that it
 	// has handled it. If the connection to the program breaks before that, the sender gets ACTOR_STOPPED.

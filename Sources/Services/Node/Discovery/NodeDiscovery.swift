@@ -21,6 +21,11 @@ struct NodeDiscovery: Sendable {
   let operators: Operators
   /// Decides which connections and other resources of removed principals must end.
   let revocation: RevocationCheck
+  let cluster: any AnsweringCluster & OwnCluster
+  /// Nil in a gateway.
+  private(set) var roles: CallerRoles?
+  /// Set when the process can host programs.
+  var hostedServices: HostedServiceSearch?
 
   /// Makes the discovery of a cluster member.
   ///
@@ -34,13 +39,14 @@ struct NodeDiscovery: Sendable {
   ) {
     let answers = MemberCluster(cluster)
     self.init(
-      answers, own: answers, remotePrincipals: cluster.remotePrincipals, cluster.verifier, filesystem, network,
+      answers, remotePrincipals: cluster.remotePrincipals, cluster.verifier, filesystem, network,
       members: { nil },
       parent: parent?.home.ancestors.last?.path,
       Operators(home: answers.home) { () async throws(FilesystemError) in
         if let ancestors { return try await ancestors.homeAndRootOwners() }
         return try await Self.knownOwners(in: cluster)
       })
+    self.roles = cluster.roles
   }
 
   /// Makes the discovery of a gateway.
@@ -50,21 +56,22 @@ struct NodeDiscovery: Sendable {
   ) {
     let (known, directory) = (network.knownProcesses, cluster.volume.directory)
     self.init(
-      cluster, own: cluster, remotePrincipals: cluster.remotePrincipals, verifier, filesystem, network,
+      cluster, remotePrincipals: cluster.remotePrincipals, verifier, filesystem, network,
       members: { known.redirect(to: directory, hosting: .sector) }, parent: parent,
       Operators(home: cluster.home) { () async throws(FilesystemError) in try await filesystem.core.knownOwners() })
   }
 
   private init(
-    _ cluster: any AnsweringCluster, own: any OwnCluster, remotePrincipals: RemotePrincipals, _ verifier: ChainVerifier,
+    _ cluster: any AnsweringCluster & OwnCluster, remotePrincipals: RemotePrincipals, _ verifier: ChainVerifier,
     _ filesystem: FilesystemParts?, _ network: NodeNetwork, members: @escaping @Sendable () -> Redirect?,
     parent: TreePath?,
     _ operators: Operators
   ) {
     self.principals = cluster
+    self.cluster = cluster
     let known = network.knownProcesses
     let routes = ProcessFinder(
-      cluster: own, caller: PooledDiscoveryClient(network.pool), members: members,
+      cluster: cluster, caller: PooledDiscoveryClient(network.pool), members: members,
       parent: { parent.flatMap { known.redirect(to: $0) } },
       // Limit the lifetimes of other clusters' answers to that of this cluster's own answers.
       limits: RouteLimits(lifetimeMax: AnswerLifetime.positive),
@@ -84,7 +91,9 @@ struct NodeDiscovery: Sendable {
     }
   }
 
-  var handler: DiscoveryServiceHandler { DiscoveryServiceHandler(self.responder, routes: self.processFinder) }
+  var handler: DiscoveryServiceHandler {
+    DiscoveryServiceHandler(self.responder, routes: self.processFinder, hosted: self.hostedServices)
+  }
 
   /// The owner of the root directory, for a member of its cluster. Uses the records that this member has applied, so it
   /// works without a leader.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Discovery
 internal import Filesystem
 internal import NIOPosix
 internal import Relay
@@ -29,6 +30,7 @@ extension Node {
     needs: ConnectionPriorities, marks: @escaping @Sendable (TreePath) -> [Trust.Service]?,
     startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])]
   ) -> ClientFacingComponents {
+    var discovery = discovery
     let hub = MessageHub(
       process: context.identity.credential.path, executor: EventLoopExecutor(context.eventLoops.next()))
     let openFiles = filesystem.map { context.network.makeOpenFiles(of: $0, in: hub.runtime, discovery.revocation) }
@@ -41,8 +43,13 @@ extension Node {
     }
     let judge = MessageRelayServiceHandler.MessagePermissions(
       discovery.principals, home: hub.processDirectory, operators: discovery.operators, marks: marks)
+    let hosts = HostDirectory(
+      process: context.identity.credential.path, hub: hub, exposed: { [] },
+      peers: PooledRelayPeers(context.network.pool))
+    discovery.hostedServices = HostedServiceSearch(discovery.cluster, hosts)
     let messages = MessageRelayServiceHandler(
-      hub, judge, own: BuiltInMessageServices(files, sectors, discovery.handler), traces: self.traces)
+      hub, judge, own: BuiltInMessageServices(files, sectors, discovery.handler),
+      router: MessageRouter(hosts, in: NodeMessageScope(discovery: discovery)), traces: self.traces)
     return ClientFacingComponents(
       discovery: discovery, hub: hub, messagePermissions: judge, messageServiceHandler: messages, openFiles: openFiles,
       files: files,

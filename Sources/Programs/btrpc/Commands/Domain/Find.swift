@@ -19,7 +19,8 @@ struct FindProcessesOptions: ParsableArguments {
   var scope: RemotePath
 
   @Option(
-    help: ArgumentHelp("The service, such as filesystem or sector (default: any).", valueName: "name"),
+    help: ArgumentHelp(
+      "The service, such as filesystem, or one that a program hosts (default: any).", valueName: "name"),
     completion: .list(["filesystem", "sector"]))
   var service: String?
 
@@ -37,7 +38,10 @@ struct FindProcessesOptions: ParsableArguments {
       }
     }
     let found = result.found
-    if found.isStale { CommandOutput.noteStale(found.directory ?? self.scope.text) }
+    if found.isStale {
+      CommandOutput.printNote(
+        "this may be stale, as some processes cannot be asked", about: found.directory ?? self.scope.text)
+    }
     let header = ["Path", "Services", "Addresses"]
     let rows = found.processes.map {
       [$0.path, $0.services.joined(separator: ","), $0.addresses.joined(separator: ",")].map(Terminal.escaped)

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// The programs that host services in a directory.
+public struct ServiceHosts: Hashable, Sendable {
+  /// Sorted by service, process and actor.
+  public var hosts: [ServiceHost]
+  /// The paths of processes whose programs may be missing, for example because they did not answer.
+  public var unlistedProcesses: [String]
+}
+
+/// A program that hosts a service.
+public struct ServiceHost: Hashable, Sendable {
+  /// How a service is called.
+  public enum Kind: String, Hashable, Sendable {
+    case messages
+    /// With the calls of an exposed gRPC server.
+    case grpc
+    /// In a way that this client does not know.
+    case unknown
+  }
+
+  public var service: String
+  public var kind: Kind
+  /// The path of the process that the program is attached to.
+  public var process: String
+  /// The address of the program, see ``HostedService/actor``. Empty for an exposed gRPC server.
+  public var actor: String
+}
+
+extension Client {
+  /// Lists the programs that host services in a directory now. Needs the permission to find its processes.
+  ///
+  /// - Parameter service: nil for all services.
+  /// - Throws: ``BlocktreeError`` if the directory has processes, but none of them gives the list.
+  public func hosts(of service: String? = nil, in scope: String) async throws -> ServiceHosts {
+    let found = try await self.find(.contained, service: nil, scope: scope).found
+    let request = Blocktree_V1_ListHostsRequest.with {
+      $0.scope = found.directory ?? ""
+      $0.service = service ?? ""
+    }
+    var options = CallOptions.defaults
+    // A process waits two seconds for the other ones. Leave time to ask the next if it hangs itself.
+    options.timeout = min(self.timeout ?? .seconds(5), .seconds(5))
+    var failure: BlocktreeError?
+    for process in LocalProcesses.localFirst(found.processes.filter { !$0.isProgram }.shuffled()) {
+      do {
+        let list = try await self.processConnection(to: process.path).messaging.listHosts(request, options: options)
+        return ServiceHosts(hosts: list.hosts.map(ServiceHost.init), unlistedProcesses: list.unlistedProcesses)
+      } catch {
+        try Task.checkCancellation()
+        let error = try BlocktreeError(thrown: error)
+        if error.code == .permissionDenied || error.code == .invalidArgument { throw error }
+        failure = error
+      }
+    }
+    if let failure { throw failure }
+    return ServiceHosts(hosts: [], unlistedProcesses: [])
+  }
+}
+
+extension ServiceHost {
+  fileprivate init(_ message: Blocktree_V1_ServiceHost) {
+    let kind: Kind =
+      switch message.kind {
+      case .messages: .messages
+      case .grpc: .grpc
+      case .unspecified, .UNRECOGNIZED: .unknown
+      }
+    self.init(service: message.service, kind: kind, process: message.process, actor: message.actor)
+  }
+}
