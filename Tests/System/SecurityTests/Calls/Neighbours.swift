@@ -83,6 +83,17 @@ enum Neighbours {
       })
   }
 
+  static let forward: Attempt = {
+    try await $0.ask(
+      Blocktree_V1_ForwardRequest.with {
+        $0.sender = "/ann"
+        $0.message.scope = "/"
+        $0.message.service = "bell"
+      })
+  }
+
+  static let listHosts: Attempt = { try await $0.ask(Blocktree_V1_ListHostsRequest.with { $0.scope = "/" }) }
+
   static let messageSession: Attempt = { try await $0.ask(Blocktree_V1_RelayServiceSessionRequest()) }
 
   /// Registers to receive the messages for a service.

@@ -54,6 +54,18 @@ extension Table {
       Row("to a program",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.sendProgram, ends: ["NO_SUCH_SERVICE"], why: "As above."),
     ]),
+    CallRows("blocktree.v1.RelayService/Forward", [
+      Row("to a member",                                 no,  no,  no,  no,   yes, yes, no,  no,   no,  no,
+          try: Neighbours.forward, ends: ["NO_SUCH_SERVICE"], why: "Only members of one cluster state senders."),
+      Row("to a member of a cluster below",              no,  no,  no,  no,   no,  no,  no,  no,   no,  no,
+          at: .vault, try: Neighbours.forward, why: "As above."),
+      Row("to a gateway",                                no,  no,  no,  no,   no,  no,  no,  no,   no,  no,
+          at: .gateway, try: Neighbours.forward, why: "As above."),
+    ]),
+    CallRows("blocktree.v1.RelayService/ListHosts", [
+      Row("of the root directory",                       yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Neighbours.listHosts, why: "As for Find, but only for principals."),
+    ]),
     CallRows("blocktree.v1.RelayService/Session", [
       Row("without a message",                           yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.messageSession, why: "Messages on it are those of Call and Send."),
