@@ -133,6 +133,9 @@ package struct TransportLimits: Hashable, Sendable {
   /// limit ends with RESOURCE_EXHAUSTED.
   package static let maxHeaderListByteCount = 1 << 14
 
+  /// ``maxHeaderListByteCount`` for one connection.
+  var headerListByteCountMax: Int = Self.maxHeaderListByteCount
+
   // MARK: The pool of outgoing connections
 
   /// The maximum number of peers in a pool: connected, connecting, or waiting for a retry. If the pool is full,

@@ -32,10 +32,13 @@ package final class TransportSecurity: Sendable {
   private struct Contexts: Sendable {
     var server: NIOSSLContext?
     var client: NIOSSLContext
+    var clientConfiguration: TLSConfiguration
   }
 
   /// The ALPN name of HTTP/2.
   static let protocolName = "h2"
+  /// The ALPN name of HTTP/2 with swapped roles; see ``ExposingConnection``.
+  static let reverseProtocolName: String = "blocktree-reverse"
 
   /// The present time, for the validity of certificates.
   let now: @Sendable () -> Date
@@ -70,6 +73,13 @@ package final class TransportSecurity: Sendable {
   }
 
   var clientContext: NIOSSLContext { self.contexts.withLock { $0.client } }
+
+  /// Makes the context of a client that wants to serve calls.
+  func makeReverseClientContext() throws -> NIOSSLContext {
+    var configuration = self.contexts.withLock { $0.clientConfiguration }
+    configuration.applicationProtocols = [Self.reverseProtocolName]
+    return try NIOSSLContext(configuration: configuration)
+  }
 
   // MARK: Verification
 
@@ -125,15 +135,17 @@ package final class TransportSecurity: Sendable {
       client.certificateChain = chain ?? []
       client.privateKey = key
       guard let chain, let key else {
-        return Contexts(server: nil, client: try NIOSSLContext(configuration: client))
+        return Contexts(server: nil, client: try NIOSSLContext(configuration: client), clientConfiguration: client)
       }
 
       var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: key)
       self.harden(&server)
+      server.applicationProtocols.append(self.reverseProtocolName)
       // A client may be anonymous and show no certificate. If it shows one, the certificate must be valid.
       server.certificateVerification = .optionalVerification
       return Contexts(
-        server: try NIOSSLContext(configuration: server), client: try NIOSSLContext(configuration: client))
+        server: try NIOSSLContext(configuration: server), client: try NIOSSLContext(configuration: client),
+        clientConfiguration: client)
     } catch {
       throw .unusableIdentity(ReadableErrorText.of(error))
     }

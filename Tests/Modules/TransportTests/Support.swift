@@ -208,10 +208,10 @@ func withServer(
   serves: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in true },
   needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)? = nil,
   singleRequestMethods: [SingleRequestMethod] = [], countFields: HTTP2Connection.FieldCounter? = nil,
-  hooks: ServerCallHooks = ServerCallHooks(), prefaced: (any PreambleConnectionHandler)? = nil,
+  hooks: ServerCallHooks = ServerCallHooks(), prefaced: (any PreambleConnectionHandler)? = nil, threadCount: Int = 1,
   _ body: @escaping (TestServer) async throws -> Void
 ) async throws {
-  let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+  let group = MultiThreadedEventLoopGroup(numberOfThreads: threadCount)
   var logger = Logger(label: "test")
   logger.logLevel = .critical
   let service = BytesService()

@@ -3,6 +3,7 @@
 internal import GRPCCore
 internal import NIOCore
 internal import Synchronization
+internal import Trust
 
 /// Serves the calls that arrive over all connections of a server, and keeps track of their tasks.
 final class CallDispatcher: Sendable {
@@ -40,6 +41,8 @@ final class CallDispatcher: Sendable {
   /// The capabilities that the server announces.
   var capabilities: Capabilities { self.callHooks.capabilities }
 
+  var proxyRouter: (any ProxyRouter)? { self.callHooks.proxyRouter }
+
   /// Sets the methods that the server has.
   func setMethods(_ methods: [MethodDescriptor]) {
     let methods = methods.map { method in
@@ -73,6 +76,7 @@ final class CallDispatcher: Sendable {
       guard stream.head.isPost, stream.head.isGRPC else {
         return stream.sendEnd(.refusal(httpStatus: stream.head.isPost ? 415 : 405))
       }
+      if let target = stream.head.proxyTarget { return self.passOn(stream, to: target, connection, executor) }
       guard let method = methods[stream.head.path] else {
         let message = "This process does not serve \(stream.head.path.prefix(200))."
         let status = CallStatus(Status(code: .unimplemented, message: message))
@@ -82,6 +86,32 @@ final class CallDispatcher: Sendable {
         self.serveSingleRequest(stream, single, connection.identity, executor)
       } else {
         self.serveWithGRPCRuntime(stream, method, connection.identity, executor, handler)
+      }
+    }
+  }
+
+  /// Serves a call that is for an exposed server. Only calls without a known route need a task.
+  private func passOn(
+    _ stream: HTTP2Stream, to target: ProxyTarget, _ connection: ServerConnection, _ executor: EventLoopExecutor
+  ) {
+    let (eventLoop, identity) = (executor.eventLoop, connection.identity)
+    // Waiting bytes count for the principal, not for the connection, whose other calls must continue.
+    let call = ProxyCallerLeg(stream, on: eventLoop, budget: connection.budget.parent, hooks: self.callHooks)
+    guard let router = self.proxyRouter else { return call.fail(CallStatus(RPCError(ProxyError.notExposed))) }
+    if let route = router.knownRoute(to: target, for: identity.caller) { return call.forward(along: route) }
+    let search = ServedCall(stream, router.admittedAs, port: nil, observer: nil, on: eventLoop)
+    self.run(search, on: executor) { cancellation in
+      var context = ServerContext(
+        descriptor: router.admittedAs, remotePeer: identity.remoteAddress, localPeer: "", cancellation: cancellation)
+      context.transportSpecific = CallOrigin(
+        connection: identity, direct: nil, executor: executor, requiresLeader: false)
+      do {
+        try await self.callHooks.admit?(context)
+        let route = try await router.route(to: target, for: identity.caller)
+        eventLoop.execute { call.forward(along: route) }
+      } catch {
+        let status = CallStatus(self.callHooks.makeRPCError(error, context))
+        eventLoop.execute { call.fail(status) }
       }
     }
   }

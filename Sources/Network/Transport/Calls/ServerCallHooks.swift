@@ -25,6 +25,8 @@ package struct ServerCallHooks: Sendable {
   /// Announced to each client when it connects.
   package var capabilities: Capabilities = []
   package var observer: (any CallObserver)?
+  /// Routes the calls that are for exposed servers; nil to refuse them.
+  package var proxyRouter: (any ProxyRouter)?
 
   package init() {}
 }

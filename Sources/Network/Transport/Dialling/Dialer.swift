@@ -11,7 +11,7 @@ package import Trust
 /// It shows the certificate of this process, or is anonymous without one. The other side must be a process of the
 /// domain, and the expected process if that is known.
 package struct Dialer: Sendable {
-  private let security: TransportSecurity
+  let security: TransportSecurity
   let group: any EventLoopGroup
   let limits: TransportLimits
   private let interceptors: [any ClientInterceptor]
@@ -166,7 +166,7 @@ package struct Dialer: Sendable {
     }
     let guardian = HandshakeHandler(
       limits: self.limits, verification: verification, awaitsFirstBytes: true, opened: opened
-    ) { credential, context in
+    ) { credential, _, context in
       // TLS does not complete without the server's certificate.
       guard let credential else { throw ConnectionError.handshakeFailed("the server showed no certificate") }
       let channel = context.channel

@@ -185,9 +185,10 @@ package final class ServedConnections: Sendable {
       let limits = self.limits.withSilenceTimeout(after: silence)
       let guardian = HandshakeHandler(
         limits: limits, verification: verification, awaitsFirstBytes: false, opened: opened
-      ) { credential, context in
+      ) { credential, isReverse, context in
         try self.admitConnection(
-          context.channel, credential, credential == nil ? limits.forAnonymous : limits, kind: kind)
+          context.channel, credential, credential == nil ? limits.forAnonymous : limits, kind: kind,
+          isReverse: isReverse)
       }
       try channel.pipeline.syncOperations.addHandlers([handler, guardian])
     } catch {
@@ -279,7 +280,8 @@ package final class ServedConnections: Sendable {
   /// Admits a connection after its handshake. If no room is left, a connection with the priority `administrative`
   /// replaces another one.
   private func admitConnection(
-    _ channel: any Channel, _ credential: VerifiedCredential?, _ limits: TransportLimits, kind: LinkKind
+    _ channel: any Channel, _ credential: VerifiedCredential?, _ limits: TransportLimits, kind: LinkKind,
+    isReverse: Bool
   ) throws(ConnectionError) -> ServerConnection {
     if let credential, !self.mayConnect(credential) { throw .peerNotAdmitted(credential.path) }
     let identity = ConnectionIdentity(
@@ -313,6 +315,15 @@ package final class ServedConnections: Sendable {
         metadata: ["of": "\(displaced.identity.caller)", "for": "\(identity.caller)"])
     }
     channel.closeFuture.whenComplete { _ in self.state.withLock { $0.stopServing(connection) } }
+    if let credential { self.scheduleDrainAndClose(channel, at: credential.notAfter) }
+    if isReverse {
+      guard let credential, let router = self.calls.proxyRouter else { throw .closed }
+      let token = LinkToken()
+      channel.write(ByteBuffer(bytes: Preamble.reversed(token).bytes), promise: nil)
+      router.accept(try ProxyUpstream(channel, limits: ProxyLimits.reverseConnection), token, from: credential)
+      self.links?.add(channel, .keptForCalls, peer: credential.path, serves: false)
+      return connection
+    }
     guard let serve = self.calls.makeHandlerForStreamsIfServing(of: connection, on: channel.eventLoop) else {
       throw .closed
     }
@@ -323,7 +334,6 @@ package final class ServedConnections: Sendable {
       capabilities: self.calls.capabilities, at: eventLoop.now, serve: serve)
     do { try channel.pipeline.syncOperations.addHandler(handler) } catch { throw .closed }
     self.links?.add(channel, kind, peer: credential?.path, serves: true)
-    if let credential { self.scheduleDrainAndClose(channel, at: credential.notAfter) }
     return connection
   }
 

@@ -44,6 +44,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   let session: HTTP2Session
   private let events: HTTP2Events
   let isServer: Bool
+  /// Whether all calls are passed on to another connection, without parsing their fields and messages.
+  let isProxy: Bool
   /// Counts the protobuf fields of a message, so that a message with too many is refused. Nil for no limit.
   private let countProtobufFields: FieldCounter?
   /// Nil to decompress messages on the event loop.
@@ -75,11 +77,13 @@ final class HTTP2Connection: ChannelInboundHandler {
   ///   - serve: called with each stream of a client; a server needs it.
   ///   - ending: called once, when the connection takes no new calls.
   init(
-    isServer: Bool, limits: TransportLimits, budget: ReceiveBudget? = nil, countFields: FieldCounter? = nil,
-    inflateInBackground: BackgroundInflater? = nil, capabilities: Capabilities = [], at now: NIODeadline,
+    isServer: Bool, isProxy: Bool = false, limits: TransportLimits, budget: ReceiveBudget? = nil,
+    countFields: FieldCounter? = nil, inflateInBackground: BackgroundInflater? = nil,
+    capabilities: Capabilities = [], at now: NIODeadline,
     serve: @escaping (HTTP2Stream) -> Void = { _ in }, ending: @escaping () -> Void = {}
   ) throws(ConnectionError) {
     self.isServer = isServer
+    self.isProxy = isProxy
     self.limits = limits
     self.budget = budget
     self.countProtobufFields = countFields
@@ -96,6 +100,9 @@ final class HTTP2Connection: ChannelInboundHandler {
 
   /// Whether a client may begin calls.
   var canBeginCalls: Bool { self.context != nil && !self.hasReportedEnding }
+
+  /// The number of open streams, including requests that wait for the peer's limit.
+  var streamCount: Int { self.events.streams.count }
 
   /// The capabilities that the peer has announced.
   var peerCapabilities: Capabilities { self.events.peerCapabilities }

@@ -53,7 +53,7 @@ final class HTTP2Session {
     var settings: [nghttp2_settings_entry] = [
       (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.streamWindowByteCount),
       (NGHTTP2_SETTINGS_MAX_FRAME_SIZE, TransportLimits.maxFrameByteCount),
-      (NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, TransportLimits.maxHeaderListByteCount),
+      (NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, limits.headerListByteCountMax),
       self.events.isServer
         ? (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, limits.maxConcurrentStreams) : (NGHTTP2_SETTINGS_ENABLE_PUSH, 0),
     ].map { nghttp2_settings_entry(settings_id: Int32($0.0.rawValue), value: UInt32(clamping: $0.1)) }

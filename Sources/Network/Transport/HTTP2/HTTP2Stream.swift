@@ -50,6 +50,9 @@ final class HTTP2Stream {
   private(set) var trailers: ReceivedHeaders?
   private(set) var messages = MessageQueue<ReceivedMessage>()
   private var reader: MessageReader
+  /// Whether received bytes are kept as they are, for ``takeUnparsed()``, instead of being split into ``messages``.
+  private var isUnparsed: Bool
+  private var unparsedBytes: [UInt8] = []
   private(set) var refusal: MessageRefusal?
   /// Whether the peer has ended its messages.
   private var hasReceivedEnd = false
@@ -89,6 +92,7 @@ final class HTTP2Stream {
   init(_ connection: HTTP2Connection, id: Int32 = 0) {
     self.connection = connection
     self.id = id
+    self.isUnparsed = connection.isProxy
     self.reader = MessageReader(byteCountMax: connection.limits.maxMessageByteCount)
   }
 
@@ -253,11 +257,48 @@ final class HTTP2Stream {
     self.connection.session.resumeSending(self)
   }
 
+  // MARK: For an owner that passes the call on
+
+  /// The number of bytes that wait to be sent.
+  var unsentByteCount: Int { self.outgoing.byteCount }
+
+  /// Takes the received bytes. The peer can send more only after ``openWindow(by:)``.
+  func takeUnparsed() -> [UInt8] {
+    guard !self.unparsedBytes.isEmpty else { return [] }
+    self.releaseReceiveBudget()
+    return exchange(&self.unparsedBytes, with: [])
+  }
+
+  func openWindow(by byteCount: Int) {
+    guard !self.hasReceivedEnd, self.isOpen else { return }
+    self.connection.session.openWindow(self, byteCount)
+    self.connection.scheduleFlush()
+  }
+
+  /// Adds bytes. The owner gets ``HTTP2Call/streamBecameWritable()`` whenever some have been sent.
+  func sendUnparsed(_ bytes: [UInt8]) {
+    self.outgoing.appendUnparsed(bytes)
+    self.resumeSendingNewData()
+    self.connection.addUnflushedBytes(bytes.count)
+  }
+
+  /// Resets the stream, and frees its waiting bytes at once: the connection may be unable to send the reset for long.
+  func abandon() {
+    self.reset(.cancelled)
+    self.outgoing = OutgoingMessages()
+    // The peer must not take the bytes that it has got for all.
+    self.hasQueuedEnd = false
+  }
+
   // MARK: Received frames, for nghttp2
 
   func receivedHeader(_ name: UnsafeBufferPointer<UInt8>, _ value: UnsafeBufferPointer<UInt8>) {
-    let limit = TransportLimits.maxHeaderListByteCount
-    if self.hasHead {
+    let limit = self.connection.limits.headerListByteCountMax
+    if self.connection.isProxy {
+      let isAnswer = !self.connection.isServer
+      guard self.hasHead else { return self.head.addUnparsed(name, value, isAnswer: isAnswer, byteCountMax: limit) }
+      self.trailers?.addUnparsed(name, value, isAnswer: isAnswer, byteCountMax: limit)
+    } else if self.hasHead {
       self.trailers?.add(name, value, byteCountMax: limit)
     } else {
       self.head.add(name, value, byteCountMax: limit)
@@ -273,9 +314,10 @@ final class HTTP2Stream {
     if (100..<200).contains(self.head.httpStatus) { return }
     self.hasHead = true
     let byteCount = self.trailers?.byteCount ?? self.head.byteCount
-    let limit = TransportLimits.maxHeaderListByteCount
+    let limit = self.connection.limits.headerListByteCountMax
     if byteCount > limit { self.refuse(.fieldsTooLarge(byteCount: byteCount, limit: limit)) }
-    if let encoding = self.head.encoding, !self.reader.acceptsCompressed {
+    if self.connection.isServer, self.head.proxyTarget != nil { self.isUnparsed = true }
+    if let encoding = self.head.encoding, !self.isUnparsed, !self.reader.acceptsCompressed {
       if MessageInflater.encodings.contains(encoding) {
         self.reader.acceptsCompressed = true
       } else {
@@ -287,12 +329,15 @@ final class HTTP2Stream {
   func receivedData(_ bytes: UnsafeRawBufferPointer) {
     self.unchargedByteCount += bytes.count
     guard self.refusal == nil else { return }
+    if self.isUnparsed { return self.unparsedBytes.append(contentsOf: bytes) }
     if let refusal = self.reader.read(bytes, into: &self.messages) { self.refuse(refusal) }
   }
 
   func receivedEnd() {
     self.hasReceivedEnd = true
-    if self.reader.isInsideMessage { self.refuse(.truncated) }
+    // The answer of an exposed server can break off within a message. Its status then says why.
+    let hasFailed = !self.connection.isServer && (self.trailers?.grpcStatus ?? 0) != 0
+    if self.reader.isInsideMessage, !hasFailed { self.refuse(.truncated) }
   }
 
   func markClosed(_ code: UInt32) {
@@ -314,6 +359,7 @@ final class HTTP2Stream {
     guard self.connection.isServer else { return }
     self.messages = MessageQueue()
     self.inflation = nil
+    self.unparsedBytes = []
     self.reader = MessageReader(byteCountMax: 0)
     self.releaseReceiveBudget()
   }
@@ -331,7 +377,7 @@ final class HTTP2Stream {
     let byteCount = self.unchargedByteCount
     guard byteCount > 0 else { return true }
     self.unchargedByteCount = 0
-    self.pendingWindowByteCount += byteCount
+    if !self.isUnparsed { self.pendingWindowByteCount += byteCount }
     guard self.isOpen, self.refusal == nil else { return true }
     self.chargedByteCount += byteCount
     return self.connection.budget?.charge(byteCount) ?? true
@@ -364,6 +410,7 @@ final class HTTP2Stream {
   /// Moves the bytes of a frame to the output. Returns whether the owner must be told that there is room again.
   func moveFrameReportingRoom(_ byteCount: Int, to output: inout ByteBuffer) -> Bool {
     self.outgoing.moveBytes(byteCount, to: &output)
+    if self.isUnparsed { return true }
     guard self.isOutputFull, self.outgoing.byteCount < self.connection.limits.sendAheadByteCount / 2 else {
       return false
     }

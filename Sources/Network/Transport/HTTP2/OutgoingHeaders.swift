@@ -4,18 +4,24 @@ internal import CNghttp2
 internal import GRPCCore
 
 /// Header fields that are about to be sent.
-struct OutgoingHeaders {
+struct OutgoingHeaders: @unchecked Sendable {
   // Fields of most calls. Their bytes live as long as the process, and never change.
-  nonisolated(unsafe) static let answer = OutgoingHeaders(constant: [
+  static let answer = OutgoingHeaders(constant: [
     (":status", "200"), ("content-type", "application/grpc"),
   ])
-  nonisolated(unsafe) static let success = OutgoingHeaders(constant: [("grpc-status", "0")])
+  static let success = OutgoingHeaders(constant: [("grpc-status", "0")])
 
   private let constantFields: UnsafeMutableBufferPointer<nghttp2_nv>?
   private var namesAndValues: [UInt8] = []
   private var lengths: [(name: Int, value: Int)] = []
 
   init() { self.constantFields = nil }
+
+  /// Makes room for the fields of a usual call.
+  mutating func reserveCapacity() {
+    self.namesAndValues.reserveCapacity(384)
+    self.lengths.reserveCapacity(12)
+  }
 
   private init(constant fields: [(StaticString, StaticString)]) {
     let constantFields = UnsafeMutableBufferPointer<nghttp2_nv>.allocate(capacity: fields.count)
@@ -36,6 +42,13 @@ struct OutgoingHeaders {
     self.namesAndValues.append(contentsOf: name.utf8)
     self.namesAndValues.append(contentsOf: value.utf8)
     self.lengths.append((name.utf8.count, value.utf8.count))
+  }
+
+  mutating func add(_ name: UnsafeBufferPointer<UInt8>, _ value: UnsafeBufferPointer<UInt8>) {
+    if self.lengths.isEmpty { self.reserveCapacity() }
+    self.namesAndValues.append(contentsOf: name)
+    self.namesAndValues.append(contentsOf: value)
+    self.lengths.append((name.count, value.count))
   }
 
   mutating func add(_ metadata: Metadata) {

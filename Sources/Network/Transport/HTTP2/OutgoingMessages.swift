@@ -37,6 +37,18 @@ struct OutgoingMessages {
     self.pieces.append(message)
   }
 
+  /// Adds bytes that have their prefixes already, and may begin or end within a message.
+  mutating func appendUnparsed(_ bytes: [UInt8]) {
+    self.byteCount += bytes.count
+    if !self.unfinishedPiece.isEmpty {
+      guard self.unfinishedPiece.count + bytes.count > Self.joinedPieceByteCountMax else {
+        return self.unfinishedPiece.append(contentsOf: bytes)
+      }
+      self.finishPiece()
+    }
+    self.unfinishedPiece = bytes
+  }
+
   private mutating func finishPiece() {
     var piece: [UInt8] = []
     swap(&piece, &self.unfinishedPiece)

@@ -22,6 +22,12 @@ struct ReceivedHeaders {
   private(set) var statusMessage = ""
   /// Fields that have no meaning for the transport.
   private(set) var metadata = Metadata()
+  /// Nil for the usual `application/grpc`.
+  private(set) var contentType: String?
+  /// Nil unless the call is for an exposed server.
+  private(set) var proxyTarget: ProxyTarget?
+  /// The fields that ``addUnparsed(_:_:isAnswer:byteCountMax:)`` has kept.
+  private(set) var unparsed: OutgoingHeaders = OutgoingHeaders()
 
   /// The size that HTTP/2 counts for each field in addition to its name and value (RFC 9113, 6.5.2).
   private static let fieldOverheadByteCount = 32
@@ -42,6 +48,7 @@ struct ReceivedHeaders {
       return
     case 12 where name.equals("content-type"):
       self.isGRPC = value.starts(with: "application/grpc")
+      if !value.equals("application/grpc") { self.contentType = value.text }
       return
     case 12 where name.equals("grpc-timeout"):
       self.timeout = GRPCTimeout.duration(value)
@@ -55,6 +62,12 @@ struct ReceivedHeaders {
     case 16 where name.equals("blocktree-leader"):
       self.requiresLeader = value.equals("only")
       return
+    case 15 where name.equals("blocktree-scope"):
+      self.proxyTarget = (self.proxyTarget ?? ProxyTarget()).adding(scope: value.text)
+      return
+    case 17 where name.equals("blocktree-service"):
+      self.proxyTarget = (self.proxyTarget ?? ProxyTarget()).adding(service: value.text)
+      return
     default: break
     }
     let key = name.text
@@ -63,6 +76,23 @@ struct ReceivedHeaders {
     } else {
       self.metadata.addString(value.text, forKey: key)
     }
+  }
+
+  /// Keeps a field to pass it on. Drops the fields with which an answer could pose as that of a process.
+  mutating func addUnparsed(
+    _ name: UnsafeBufferPointer<UInt8>, _ value: UnsafeBufferPointer<UInt8>, isAnswer: Bool, byteCountMax: Int
+  ) {
+    self.byteCount += name.count + value.count + Self.fieldOverheadByteCount
+    guard self.byteCount <= byteCountMax else { return }
+    if isAnswer {
+      if name.starts(with: "blocktree-") { return }
+      if name.equals("grpc-status-details-bin"), Self.bytes(base64: value).map(ProxyHeaders.mayHaveOurReason) ?? true {
+        return
+      }
+      if name.equals(":status") { self.httpStatus = Int(value.text) ?? 0 }
+      if name.equals("grpc-status") { self.grpcStatus = Int(value.text) }
+    }
+    self.unparsed.add(name, value)
   }
 
   private mutating func addPseudoHeader(_ name: UnsafeBufferPointer<UInt8>, _ value: UnsafeBufferPointer<UInt8>) {
@@ -76,7 +106,7 @@ struct ReceivedHeaders {
   }
 
   /// Decodes base64. In gRPC, the padding may be missing.
-  private static func bytes(base64 value: UnsafeBufferPointer<UInt8>) -> [UInt8]? {
+  static func bytes(base64 value: some Collection<UInt8>) -> [UInt8]? {
     var text = Data(value)
     text.append(contentsOf: repeatElement(UInt8(ascii: "="), count: (4 - text.count % 4) % 4))
     return Data(base64Encoded: text).map { Array($0) }
@@ -99,6 +129,13 @@ extension UnsafeBufferPointer<UInt8> {
 
 /// The value of `grpc-timeout`: at most eight digits and a unit.
 enum GRPCTimeout {
+  /// Rounds up, so that the receiver's deadline does not come first.
+  static func text(_ duration: Duration) -> String {
+    let (seconds, attoseconds) = max(duration, .zero).components
+    if seconds < 99_999 { return "\(seconds * 1_000 + attoseconds / 1_000_000_000_000_000 + 1)m" }
+    return seconds < 99_999_999 ? "\(seconds + 1)S" : "\(min(seconds / 3_600 + 1, 99_999_999))H"
+  }
+
   static func duration(_ value: some Collection<UInt8>) -> Duration? {
     guard (2...9).contains(value.count), let unit = value.suffix(1).first else { return nil }
     var number: Int64 = 0

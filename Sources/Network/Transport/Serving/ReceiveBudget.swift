@@ -7,7 +7,7 @@ internal import Trust
 /// part of its principal's, which is part of the server's.
 final class ReceiveBudget: Sendable {
   let limit: Int
-  private let parent: ReceiveBudget?
+  let parent: ReceiveBudget?
   /// Limits this budget's share of the parent's.
   private let share: FairShare?
   private let mayUseReserve: Bool

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// The limits for calls to exposed servers.
+package enum ProxyLimits {
+  /// The calls that one process passes to one exposing program at a time.
+  package static let callsPerProgramMax: Int = 1_024
+  /// The calls on one connection to a server, from all processes together. Includes cancelled calls that still wait
+  /// for the server's own limit.
+  static let callsPerServerMax: Int = 4_096
+
+  private static let forever: Duration = .seconds(10 * 365 * 24 * 3_600)
+
+  /// For both ends of the connection between a process and an exposing program.
+  static var reverseConnection: TransportLimits {
+    var limits = TransportLimits()
+    limits.maxConcurrentStreams = 2 * self.callsPerProgramMax
+    limits.streamWindowByteCount = 256 << 10
+    // Leaves room for the caller's path.
+    limits.headerListByteCountMax = 2 * TransportLimits.maxHeaderListByteCount
+    limits.keepaliveInterval = .seconds(10)
+    limits.pingAnswerTimeout = .seconds(15)
+    (limits.serverIdleTimeout, limits.clientIdleTimeout) = (self.forever, self.forever)
+    // Each caller's own connection limits its cancellations. A limit here would let one caller end the calls of all.
+    (limits.maxCancelledCallBurst, limits.cancelledCallsPerSecond) = (.max, .max)
+    return limits
+  }
+
+  /// For the connection from an exposing program to its server.
+  static var serverConnection: TransportLimits {
+    var limits = self.reverseConnection
+    // gRPC servers disconnect clients that send pings.
+    limits.keepaliveInterval = self.forever
+    return limits
+  }
+}

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import GRPCCore
+package import Trust
+
+/// Chooses the connections that get the calls for exposed servers. Called on event loops.
+package protocol ProxyRouter: Sendable {
+  /// The method that ``ServerCallHooks/admit`` sees for such a call. The call's own method means nothing here.
+  var admittedAs: MethodDescriptor { get }
+
+  /// Takes a reverse connection that a principal has opened, and knows by this token.
+  func accept(_ connection: ProxyUpstream, _ token: LinkToken, from owner: VerifiedCredential)
+
+  /// Returns a route if the call is certainly permitted. Such a call skips ``ServerCallHooks/admit``.
+  func knownRoute(to target: ProxyTarget, for caller: Caller) -> ProxyRoute?
+
+  /// Returns a route for an admitted call, or throws the error for the caller.
+  func route(to target: ProxyTarget, for caller: Caller) async throws -> ProxyRoute
+
+  func callBegan()
+  func callEnded(_ code: Status.Code)
+}
+
+/// The destination of one call.
+package struct ProxyRoute: Sendable {
+  let upstream: ProxyUpstream
+  let caller: TreePath
+  /// Kept for as long as the call has a stream on `upstream`.
+  let reservation: SharedLimit.Reservation?
+
+  package init(_ upstream: ProxyUpstream, caller: TreePath, reservation: SharedLimit.Reservation?) {
+    self.upstream = upstream
+    self.caller = caller
+    self.reservation = reservation
+  }
+}
