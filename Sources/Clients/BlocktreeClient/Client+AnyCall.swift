@@ -3,7 +3,7 @@
 package import GRPCCore
 internal import GRPCProtobuf
 package import SwiftProtobuf
-private import Synchronization
+internal import Synchronization
 internal import Transport
 
 extension Client {
@@ -53,7 +53,7 @@ extension Client {
     }
   }
 
-  private static func storingThrownError<Result>(
+  static func storingThrownError<Result>(
     _ thrown: borrowing Mutex<(any Error)?>, _ body: () async throws -> Result
   ) async throws -> Result {
     do {

@@ -49,7 +49,7 @@ struct Btrpc: AsyncParsableCommand {
           JoinDomainCommand.self, DoctorCommand.self, BackupCommand.self, ProcessCommand.self, ClusterCommand.self,
           UserCommand.self, ProfileCommand.self, TasksCommand.self,
         ]),
-      CommandGroup(name: "Messages", subcommands: [MessageCommand.self]),
+      CommandGroup(name: "Messages", subcommands: [MessageCommand.self, ExposeCommand.self]),
       CommandGroup(
         name: "Inside",
         subcommands: [

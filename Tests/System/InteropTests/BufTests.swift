@@ -19,6 +19,7 @@ extension OtherLanguageTests {
       #expect(
         services.output == """
           blocktree.v1.DiscoveryService
+          blocktree.v1.ExposureService
           blocktree.v1.FilesystemService
           blocktree.v1.InvitationService
           blocktree.v1.LinkService

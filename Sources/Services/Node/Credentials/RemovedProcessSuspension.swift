@@ -28,6 +28,7 @@ final class OwnRemovalState: Sendable {
     Blocktree_V1_SectorService.descriptor.fullyQualifiedService,
     Blocktree_V1_DiscoveryService.descriptor.fullyQualifiedService,
     Blocktree_V1_RelayService.descriptor.fullyQualifiedService,
+    Blocktree_V1_ExposureService.descriptor.fullyQualifiedService,
   ]
 
   /// Refuses clients' calls after the process was removed from the domain, so that the clients use another process.

@@ -79,7 +79,7 @@ extension CallMetrics {
   }
 
   /// The name in the gRPC specification.
-  private static func name(_ code: RPCError.Code) -> String {
+  static func name(_ code: RPCError.Code) -> String {
     switch code {
     case .cancelled: "CANCELLED"
     case .invalidArgument: "INVALID_ARGUMENT"

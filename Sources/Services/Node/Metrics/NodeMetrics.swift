@@ -41,7 +41,8 @@ struct NodeMetrics: Sendable {
   }
 
   static func makeRegistry() -> MetricsRegistry {
-    MetricsRegistry(CallMetrics.descriptions.merging(LeaderChangeCounter.descriptions) { first, _ in first })
+    let descriptions = [CallMetrics.descriptions, ExposedCallMetrics.descriptions, LeaderChangeCounter.descriptions]
+    return MetricsRegistry(descriptions.reduce([:]) { $0.merging($1) { first, _ in first } })
   }
 
   /// Returns all metrics as text. May block, because it reads the free space of the disk. Works even if the store has

@@ -18,6 +18,7 @@ struct ClientFacingComponents {
   let openFiles: OpenFiles?
   let files: FilesystemServiceHandler?
   let admissionPriorities: ConnectionPriorities
+  let exposedServers: ExposedServers
 }
 
 extension Node {
@@ -33,6 +34,7 @@ extension Node {
     var discovery = discovery
     let hub = MessageHub(
       process: context.identity.credential.path, executor: EventLoopExecutor(context.eventLoops.next()))
+    let exposedServers = ExposedServers()
     let openFiles = filesystem.map { context.network.makeOpenFiles(of: $0, in: hub.runtime, discovery.revocation) }
     var files: FilesystemServiceHandler?
     if let filesystem, let openFiles {
@@ -44,7 +46,7 @@ extension Node {
     let judge = MessageRelayServiceHandler.MessagePermissions(
       discovery.principals, home: hub.processDirectory, operators: discovery.operators, marks: marks)
     let hosts = HostDirectory(
-      process: context.identity.credential.path, hub: hub, exposed: { [] },
+      process: context.identity.credential.path, hub: hub, exposed: { exposedServers.services },
       peers: PooledRelayPeers(context.network.pool))
     discovery.hostedServices = HostedServiceSearch(discovery.cluster, hosts)
     let messages = MessageRelayServiceHandler(
@@ -53,6 +55,6 @@ extension Node {
     return ClientFacingComponents(
       discovery: discovery, hub: hub, messagePermissions: judge, messageServiceHandler: messages, openFiles: openFiles,
       files: files,
-      admissionPriorities: needs)
+      admissionPriorities: needs, exposedServers: exposedServers)
   }
 }

@@ -45,11 +45,15 @@ struct ServerComponents {
 
 extension Node {
   func makeServer(_ components: ServerComponents, _ context: NodeContext) throws -> NodeServer {
-    let transport = try self.makeTransport(components, context)
+    let router = components.clients.map {
+      ExposedCallRouter($0, removal: components.member?.removal, metrics: ExposedCallMetrics(context.metrics))
+    }
+    let transport = try self.makeTransport(components, context, router)
     let links = context.network.links
     let outboundLinks = links.outboundLinks(transport)
     let addresses = try self.dialableAddressesOnceKnown(transport)
     var handlers = try self.clientServiceHandlers(components) + components.memberHandlers
+    if let router { handlers.append(router.handler) }
     if let clients = components.clients {
       handlers += [
         clients.messageServiceHandler,
@@ -71,7 +75,11 @@ extension Node {
       dialableAddresses: addresses)
   }
 
-  private func makeTransport(_ components: ServerComponents, _ context: NodeContext) throws -> NodeServerTransport {
+  private func makeTransport(
+    _ components: ServerComponents, _ context: NodeContext, _ router: ExposedCallRouter?
+  ) throws -> NodeServerTransport {
+    var policy = self.callPolicy(components, context)
+    policy.proxyRouter = router
     let links = context.network.links
     var needs: (@Sendable (VerifiedCredential) -> ConnectionPriority)?
     if let known = components.clients?.admissionPriorities { needs = { known.priority(of: $0) } }
@@ -82,7 +90,7 @@ extension Node {
       links: links.registry,
       directMethods: MessageRelayServiceHandler.directMethods + MemberServiceHandler.directMethods
         + FilesystemServiceHandler.directMethods + SectorServiceHandler.directMethods,
-      policy: self.callPolicy(components, context), countFields: MessageFieldCounter.countFields(_:to:limit:),
+      policy: policy, countFields: MessageFieldCounter.countFields(_:to:limit:),
       serves: components.mayConnect, needs: needs, logger: self.logger)
   }
 
@@ -93,6 +101,7 @@ extension Node {
     policy.observer = CallMetrics(context.metrics)
     policy.methodsWithFewFields = [
       Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,
+      Blocktree_V1_ExposureService.Method.Expose.descriptor,
       Grpc_Reflection_V1_ServerReflection.Method.ServerReflectionInfo.descriptor,
       Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
     ]
@@ -119,6 +128,7 @@ extension Node {
     var hosted = [
       Blocktree_V1_DiscoveryService.descriptor, Blocktree_V1_RelayService.descriptor,
       Blocktree_V1_InvitationService.descriptor, Blocktree_V1_LinkService.descriptor,
+      Blocktree_V1_ExposureService.descriptor,
     ]
     if clients.files != nil { hosted.append(Blocktree_V1_FilesystemService.descriptor) }
     if components.member != nil { hosted.append(Blocktree_V1_SectorService.descriptor) }

@@ -102,6 +102,15 @@ enum Neighbours {
       Blocktree_V1_AttachRequest.with { $0.registration.services = ["bell"] }, answerCount: 1, staysOpen: true)
   }
 
+  static let expose: Attempt = {
+    let request = Blocktree_V1_ExposeRequest.with { ($0.service, $0.token) = ("bell", Data(count: 32)) }
+    return try await $0.ask(request, answerCount: 1, staysOpen: true)
+  }
+
+  static let checkExposed: Attempt = {
+    try await $0.ask(Blocktree_V1_CheckExposedRequest.with { ($0.scope, $0.service) = ("/", "bell") })
+  }
+
   static let watch: Attempt = { visit in
     let address = try await visit.domain.withConnection(to: .front, as: .directoryOwner) { connection in
       try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client)

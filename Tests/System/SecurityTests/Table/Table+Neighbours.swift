@@ -79,6 +79,14 @@ extension Table {
       Row("to a gateway",                                yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
           at: .gateway, try: Neighbours.attach, why: "As above."),
     ]),
+    CallRows("blocktree.v1.ExposureService/Expose", [
+      Row("at a process of the root directory",          yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
+          try: Neighbours.expose, ends: ["NOT_EXPOSED"], why: "As for Attach. (Here is no reverse connection.)"),
+    ]),
+    CallRows("blocktree.v1.ExposureService/CheckExposed", [
+      Row("a server",                                    yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Neighbours.checkExposed, ends: ["NOT_EXPOSED"], why: "As for Call. (Here is none.)"),
+    ]),
     CallRows("blocktree.v1.RelayService/WatchActors", [
       Row("an open file of another person",              yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.watch, why: "Whoever was told the address is told of the end, and of nothing else."),

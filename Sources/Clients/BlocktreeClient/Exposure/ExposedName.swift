@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import GRPCCore
+internal import SwiftProtobuf
+internal import Transport
+internal import Trust
+
+/// The scope and service of an exposed server. Finds and asks the processes of the scope, for callers and hosts.
+struct ExposedName: Sendable {
+  private static let checkTimeout: Duration = .seconds(10)
+
+  let service: String
+  let scope: TreePath
+  let client: Client
+
+  init(_ service: String, in scope: String, _ client: Client) throws(BlocktreeError) {
+    guard let parsed = try? Service(service), !Service.all.contains(parsed) else {
+      throw BlocktreeError(
+        code: .invalidArgument,
+        message: "'\(service)' cannot name an exposed service; use up to 64 of a-z, 0-9, '-', '.' and '_', begin with "
+          + "a letter, and avoid the names of btnode's own services")
+    }
+    let path = try client.treePath(scope)
+    do { self.scope = try TreePath(parsing: path) } catch { throw .invalidPath(error.rawValue, path: path) }
+    self.service = service
+    self.client = client
+  }
+
+  var noProcesses: BlocktreeError {
+    BlocktreeError(
+      code: .notFound, message: "\(self.scope) has no processes; choose a directory that 'btrpc process list' shows")
+  }
+
+  func processes(refresh: Bool = false) async throws -> [FoundProcess] {
+    let result = try await self.client.find(.contained, service: nil, scope: self.scope.description, refresh: refresh)
+    return result.found.processes.filter { !$0.isProgram }
+  }
+
+  func connection(to process: FoundProcess) async throws -> NodeConnection {
+    if let connection = try await self.client.connection(to: process) { return connection }
+    throw BlocktreeError(
+      code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(process.path)", retry: .elsewhere)
+  }
+
+  /// Throws the error that a call would get at this process.
+  func check(at connection: NodeConnection) async throws {
+    var options = CallOptions.defaults
+    options.timeout = min(Self.checkTimeout, self.client.timeout ?? Self.checkTimeout)
+    let request = Blocktree_V1_CheckExposedRequest.with { ($0.scope, $0.service) = ("\(self.scope)", self.service) }
+    do {
+      _ = try await Blocktree_V1_ExposureService.Client(wrapping: connection.client).checkExposed(
+        request, options: options)
+    } catch let error as RPCError where error.code == .unimplemented {
+      throw BlocktreeError(
+        code: .unimplemented,
+        message: "\(connection.peer.path) cannot pass gRPC calls on: it has an earlier release, or is still joining")
+    }
+  }
+}

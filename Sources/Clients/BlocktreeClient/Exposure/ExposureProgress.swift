@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Tracks an exposed server's state at each process. Decides what to report, and when to give up. Performs nothing.
+struct ExposureProgress {
+  enum LinkState {
+    case connecting
+    case paused
+    case serving
+    case failed(BlocktreeError)
+  }
+
+  /// Keyed by the path of the process.
+  private var links: [String: LinkState] = [:]
+  private var isReady: Bool = false
+
+  /// Whether no process has the server, or is being tried for the first time.
+  var hasFailedEverywhere: Bool { self.failures.count == self.links.count }
+
+  private var failures: [BlocktreeError] {
+    self.links.values.compactMap { if case .failed(let error) = $0 { error } else { nil } }
+  }
+
+  mutating func add(_ process: String) { self.links[process] = .connecting }
+
+  /// Records a change. Ignores processes that were removed.
+  ///
+  /// - Parameter state: nil to remove the process.
+  /// - Throws: a refusal that waiting cannot solve. One process alone does not decide this: it may be lagging.
+  mutating func set(_ state: LinkState?, at process: String) throws(BlocktreeError) -> [ServerExposure.Event] {
+    guard let former = self.links[process] else { return [] }
+    self.links[process] = state
+    if self.hasFailedEverywhere {
+      let failures = self.failures
+      if let refusal = failures.first(where: \.isLastingRefusal) { throw refusal }
+      if !self.isReady, let first = failures.first, failures.allSatisfy({ $0.code == .unimplemented }) { throw first }
+    }
+    var events: [ServerExposure.Event] = []
+    switch (former, state) {
+    case (.failed, .failed), (.serving, .serving): break
+    case (_, .failed(let error)): events = [.failed(process: process, error)]
+    case (_, .serving) where self.isReady: events = [.serving(process: process)]
+    default: break
+    }
+    let serving = self.links.filter { if case .serving = $0.value { true } else { false } }.keys.sorted()
+    guard !self.isReady, !serving.isEmpty, serving.count + self.failures.count == self.links.count else {
+      return events
+    }
+    self.isReady = true
+    return events + [.ready(processes: serving, of: self.links.count)]
+  }
+}
+
+extension BlocktreeError {
+  var isLastingRefusal: Bool { [.permissionDenied, .unauthenticated, .invalidArgument].contains(self.code) }
+}

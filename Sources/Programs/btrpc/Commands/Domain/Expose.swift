@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+private import Glibc
+internal import Signals
+internal import Trees
+
+/// `btrpc expose`
+struct ExposeCommand: ClientCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "expose",
+    abstract: "Put a gRPC server into the domain, under a scope and a name.",
+    discussion: """
+      btrpc dials the processes of the scope, so the server can be behind a router. Any gRPC client with a profile's \
+      certificate can then call one of them, with the metadata blocktree-scope and blocktree-service. The server gets \
+      the caller's verified path in blocktree-caller.
+
+      The server must not use TLS. The processes of the scope can read the calls. The server trusts them, and every \
+      program that can reach its socket.
+
+      btrpc prints one line when calls pass, and waits for a server that is down. After Ctrl-C or SIGTERM, running \
+      calls have five seconds to finish.
+
+      EXAMPLES:
+        btrpc expose --scope /site --service stock 127.0.0.1:50051
+        btrpc expose --scope /site --service stock --allow /users/sales unix:stock.sock
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @Option(
+    help: ArgumentHelp("The directory whose processes offer the service.", valueName: "path"),
+    completion: RemotePath.completion, transform: RemotePath.parse)
+  var scope: RemotePath
+
+  @Option(help: ArgumentHelp("The name of the service.", valueName: "name"))
+  var service: String
+
+  @Option(
+    help: ArgumentHelp(
+      "Allow only this principal, or those below this directory; may be repeated (default: all principals).",
+      valueName: "path"), completion: RemotePath.completion, transform: RemotePath.parse)
+  var allow: [RemotePath] = []
+
+  @Argument(help: "The server: HOST:PORT, or unix:PATH.")
+  var address: String
+
+  private struct Report: Encodable {
+    var scope: String
+    var service: String
+    var processes: [String]
+  }
+
+  func run(_ client: Client) async throws {
+    let exposure = try ServerExposure(
+      client, address: self.address, service: self.service, scope: self.scope.text, allowed: self.allow.map(\.text))
+    try await withErrorPath(self.scope.text) {
+      try await exposure.run {
+        for await _ in Signals.receivedNumbers([SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) }) { return }
+      } report: {
+        try self.print($0)
+      }
+    }
+  }
+
+  private func print(_ event: ServerExposure.Event) throws {
+    switch event {
+    case .ready(let processes, let count):
+      if self.options.json {
+        let report = Report(scope: self.scope.text, service: self.service, processes: processes)
+        try CommandOutput.write(try JSONOutput.text(report, pretty: false) + "\n")
+      } else {
+        try CommandOutput.printLine(
+          "exposing \(self.service) in \(self.scope.text) at \(processes.count) of \(count) processes")
+      }
+      try CommandOutput.flush()
+    case .serving(let process): CommandOutput.printNote("exposing at \(process)")
+    case .failed(let process, let error): CommandOutput.printNote("not exposing at \(process): \(error.message)")
+    case .serverDown(let reason): CommandOutput.printNote("waiting for the server at \(self.address): \(reason)")
+    }
+  }
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import Discovery
+internal import Filesystem
+internal import GRPCCore
+internal import Relay
+internal import Routes
+internal import Transport
+internal import Trust
+
+/// Checks the callers of exposed servers, and routes or redirects their calls.
+final class ExposedCallRouter: ProxyRouter {
+  /// The right to call is that of messages.
+  let admittedAs: MethodDescriptor = Blocktree_V1_RelayService.Method.Call.descriptor
+
+  private let home: TreePath
+  private let servers: ExposedServers
+  private let permissions: MessageRelayServiceHandler.MessagePermissions
+  private let discovery: DiscoveryResponder
+  private let removal: OwnRemovalState?
+  private let metrics: ExposedCallMetrics
+
+  init(_ clients: ClientFacingComponents, removal: OwnRemovalState?, metrics: ExposedCallMetrics) {
+    self.home = clients.hub.processDirectory
+    self.servers = clients.exposedServers
+    self.permissions = clients.messagePermissions
+    self.discovery = clients.discovery.responder
+    self.removal = removal
+    self.metrics = metrics
+  }
+
+  var handler: ExposureServiceHandler {
+    ExposureServiceHandler(self.servers, self.permissions) { _ = try await self.route(to: $0, in: $1, for: $2) }
+  }
+
+  func accept(_ connection: ProxyUpstream, _ token: LinkToken, from owner: VerifiedCredential) {
+    self.servers.keep(connection, token, of: owner)
+  }
+
+  func knownRoute(to target: ProxyTarget, for caller: Caller) -> ProxyRoute? {
+    guard self.removal?.isRemoved != true, target.scope == self.home, let service = target.service else { return nil }
+    return try? self.localRoute(to: service, for: caller)
+  }
+
+  func route(to target: ProxyTarget, for caller: Caller) async throws -> ProxyRoute {
+    guard caller.credential != nil else { throw MessageError.permissionDenied }
+    guard let scope = target.scope else { throw MessageError.invalid(field: "blocktree-scope") }
+    guard let service = target.service else { throw MessageError.invalid(field: "blocktree-service") }
+    return try await self.route(to: service, in: scope, for: caller)
+  }
+
+  func callBegan() { self.metrics.callBegan() }
+
+  func callEnded(_ code: Status.Code) { self.metrics.callEnded(code) }
+
+  private func route(to service: Service, in scope: TreePath, for caller: Caller) async throws -> ProxyRoute {
+    if scope == self.home { return try self.localRoute(to: service, for: caller) }
+    switch try await self.discovery.find(FindQuery(kind: .contained, service: nil, scope: scope), by: caller) {
+    case .redirect(let next):
+      throw FilesystemError.redirected(
+        Redirection(directory: next.directory, processes: next.processes, lifetime: next.lifetime))
+    case .found(let found):
+      // Credentials of programs are found, too.
+      let processes = found.processes.filter { !$0.addresses.isEmpty || $0.hosts(.sector) || $0.hosts(.filesystem) }
+      guard !processes.isEmpty else { throw ProxyError.scopeWithoutProcesses }
+      throw FilesystemError.redirected(Redirection(directory: scope, processes: processes, lifetime: found.lifetime))
+    }
+  }
+
+  private func localRoute(to service: Service, for caller: Caller) throws -> ProxyRoute {
+    guard let credential = caller.credential, self.permissions.confirms(credential) else {
+      throw MessageError.permissionDenied
+    }
+    return try self.servers.route(
+      to: service, for: credential.path, mayUseReserve: self.permissions.mayUseReserve(credential))
+  }
+}
