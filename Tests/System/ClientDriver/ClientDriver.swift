@@ -11,9 +11,11 @@ enum ClientDriver {
     guard let first = try await requests.next(isolation: #isolation), let directory = first.profile else { return }
     let profile = try Profile(contentsOf: directory)
     let timeout: Duration? = first.timeout.map { .seconds($0) }
+    let servers: [String] = first.dnsServer.map { [$0] } ?? []
     let operations = Operations(
-      keeping: try Client(profile, configuration: .init(timeout: timeout, keepsReplacedFiles: true)),
-      deleting: try Client(profile, configuration: .init(timeout: timeout)))
+      keeping: try Client(
+        profile, configuration: .init(timeout: timeout, dnsServers: servers, keepsReplacedFiles: true)),
+      deleting: try Client(profile, configuration: .init(timeout: timeout, dnsServers: servers)))
     for client in [operations.keeping, operations.deleting] { Task.detached { await client.run() } }
     Exchange(first.id).print([:])
 
@@ -66,4 +68,6 @@ struct Request: Decodable, Sendable {
   let ifUnchanged: Bool?
   let shared: Bool?
   let wait: Bool?
+  let nearest: Bool?
+  let dnsServer: String?
 }

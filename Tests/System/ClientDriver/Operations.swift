@@ -22,6 +22,7 @@ final class Operations: Sendable {
     let client = request.permanent == true ? self.deleting : self.keeping
     let (path, file, service) = (request.path ?? "", request.file ?? "", request.service ?? "")
     let bytes = Array((request.text ?? "").utf8)
+    let search: FindKind = request.nearest == true ? .nearest : .contained
     switch request.op {
     case "stat":
       let info = try await client.stat(path)
@@ -62,12 +63,26 @@ final class Operations: Sendable {
       }
     case "host": try await client.host([service], in: path) { try await Self.answer($0.payload, exchange) }
     case "call":
-      let answer = try await client.call(service, scope: path, .init(bytes: bytes), patience: client.timeout ?? .zero)
+      let answer = try await client.call(
+        service, search, scope: path, .init(bytes: bytes), patience: client.timeout ?? .zero)
       return String(decoding: answer.bytes, as: UTF8.self)
-    case "send": try await client.send(service, scope: path, .init(bytes: bytes))
+    case "send": try await client.send(service, search, scope: path, .init(bytes: bytes))
+    case "call_all":
+      return try await client.callAll(service, scope: path, .init(bytes: bytes)).map { host in
+        Self.describe(host) { String(decoding: $0.bytes, as: UTF8.self) }
+      }
+    case "send_all":
+      return try await client.sendAll(service, scope: path, .init(bytes: bytes)).map { Self.describe($0) { "" } }
     default: throw CocoaError(.featureUnsupported)
     }
     return nil
+  }
+
+  private static func describe<Answer>(_ host: HostResult<Answer>, text: (Answer) -> String) -> [String] {
+    switch host.result {
+    case .success(let answer): [host.process, text(answer)]
+    case .failure(let error): [host.process, error.reason?.rawValue ?? "\(error.code)"]
+    }
   }
 
   private func stream(_ file: FileHandle, to path: String, _ request: Request, _ exchange: Exchange) async throws {

@@ -212,7 +212,7 @@ extension Client {
   }
 
   /// Added to the process's own time limit, so that its answer arrives before the client gives up.
-  private static let timeoutMargin = Duration.seconds(2)
+  static let timeoutMargin = Duration.seconds(2)
   /// The maximum number of directories searched for the nearest service.
   private static let serviceSearchDirectoriesMax = 64
 
@@ -315,8 +315,8 @@ extension Client {
   ///   - attached: called with the location each time the services become reachable.
   ///   - handle: answers a message; the answer is ignored if the message is not a call. The caller gets the text of a
   ///     `MessageRefusal`. For other errors, the caller learns only that the call failed.
-  /// - Throws: ``BlocktreeError`` if the caller may not host the services, or the directory does not exist;
-  ///   `CancellationError`.
+  /// - Throws: ``BlocktreeError`` if the caller may not host the services, or the directory does not exist or has
+  ///   no process at first; `CancellationError`.
   public func host(
     _ services: [String], in directory: String, concurrency: Int = 16,
     attached: @escaping @Sendable (HostedService) -> Void = { _ in },
@@ -359,10 +359,18 @@ extension Client {
     attached: @escaping @Sendable (HostedService) -> Void
   ) async throws {
     var backoff = Self.hostBackoff
+    var hasFoundProcess = false
     while true {
       let isAttached = Mutex(false)
       do {
-        let found = try await self.find(.contained, service: nil, scope: scope).found
+        let found = try await self.find(.contained, service: nil, scope: scope, refresh: !hasFoundProcess).found
+        guard hasFoundProcess || found.processes.contains(where: { !$0.isProgram }) else {
+          throw BlocktreeError(
+            code: .notFound, reason: .peerUnreachable,
+            message: "the directory has no process; host the service in a directory that has one",
+            metadata: ["scope": scope])
+        }
+        hasFoundProcess = true
         var hasConnected = false
         defer { if !hasConnected { self.forgetAddresses(of: found.processes) } }
         for process in LocalProcesses.localFirst(found.processes.shuffled()) {

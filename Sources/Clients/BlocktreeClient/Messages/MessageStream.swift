@@ -205,7 +205,10 @@ final class MessageStream: Sendable {
       group.addTask { await self.watchDeadlines() }
       do {
         try await self.connection.onEventLoop { try await self.exchange() }
-        self.end(Self.streamEndedError)
+        var error = Self.streamEndedError
+        // The process may have passed on the messages that still wait.
+        error.followsLostAnswer = true
+        self.end(error)
       } catch {
         self.end((try? BlocktreeError(thrown: error)) ?? .closed)
       }

@@ -34,6 +34,9 @@ struct MessageOptions: ParsableArguments {
   @Flag(help: "If the directory does not have the service, use the nearest directory above that has it.")
   var nearest = false
 
+  @Flag(help: "Send the message to every program that hosts the service in the directory, and print each result.")
+  var all: Bool = false
+
   @Option(help: ArgumentHelp("The type of the message, for the receiver.", valueName: "type"))
   var type = ""
 
@@ -43,12 +46,13 @@ struct MessageOptions: ParsableArguments {
   /// The receiver of a message.
   enum Receiver {
     case service(String, FindKind, scope: String)
+    case all(String, scope: String)
     case actor(String)
 
     /// The name of the receiver in error messages.
     var text: String {
       switch self {
-      case .service(_, _, let scope): scope
+      case .service(_, _, let scope), .all(_, let scope): scope
       case .actor(let address): address
       }
     }
@@ -59,9 +63,12 @@ struct MessageOptions: ParsableArguments {
   var receiver: Receiver {
     get throws {
       switch (self.scope, self.service, self.actor) {
+      case (let scope?, let service?, nil) where self.all:
+        guard !self.nearest else { throw ValidationError("Choose either --all or --nearest.") }
+        return .all(service, scope: scope.text)
       case (let scope?, let service?, nil):
         return .service(service, self.nearest ? .nearest : .contained, scope: scope.text)
-      case (nil, nil, let actor?) where !self.nearest: return .actor(actor)
+      case (nil, nil, let actor?) where !self.nearest && !self.all: return .actor(actor)
       default: throw ValidationError("Name a service with --scope and --service, or one program with --actor.")
       }
     }
@@ -72,7 +79,11 @@ struct MessageOptions: ParsableArguments {
     let (payload, receiver) = (try self.payload(), try self.receiver)
     let trace = ProcessInfo.processInfo.environment[Self.traceVariable] ?? ""
     return try await MessageOrigin.$current.withValue(MessageOrigin(traceParent: trace)) {
-      try await withErrorPath(receiver.text) { try await body(payload, receiver) }
+      try await withErrorPath(receiver.text) {
+        do { return try await body(payload, receiver) } catch let error as BlocktreeError where error.mayBeDone {
+          throw CommandFailure("\(receiver.text): \(MessageReport.text(for: error))")
+        }
+      }
     }
   }
 
@@ -102,6 +113,7 @@ struct MessageCall: ClientCommand {
       EXAMPLES:
         btrpc message call --scope /site-b --service thumbnailer < picture.png > small.png
         btrpc message call --scope /site-b/pictures --nearest --service echo hello
+        btrpc message call --scope /site-b --all --service uptime ""
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -120,13 +132,19 @@ struct MessageCall: ClientCommand {
 
   func run(_ client: Client) async throws {
     let patience = Duration.seconds(self.answerTimeoutSeconds)
-    let answer = try await self.message.withMessage { payload, receiver in
+    try await self.message.withMessage { payload, receiver in
       switch receiver {
       case .service(let service, let kind, let scope):
-        try await client.call(service, kind, scope: scope, payload, patience: patience)
-      case .actor(let actor): try await client.call(actor: actor, payload, patience: patience)
+        try await self.print(client.call(service, kind, scope: scope, payload, patience: patience))
+      case .all(let service, let scope):
+        let results = try await client.callAll(service, scope: scope, payload, patience: patience)
+        try MessageReport.print(results, asJSON: self.options.json) { $0 }
+      case .actor(let actor): try await self.print(client.call(actor: actor, payload, patience: patience))
       }
     }
+  }
+
+  private func print(_ answer: MessagePayload) throws {
     if self.options.json {
       return try JSONOutput.print(
         Answer(type: answer.typeName, data: Data(answer.bytes), text: String(validating: answer.bytes, as: UTF8.self)))
@@ -160,6 +178,9 @@ struct MessageSend: ClientCommand {
     try await self.message.withMessage { payload, receiver in
       switch receiver {
       case .service(let service, let kind, let scope): try await client.send(service, kind, scope: scope, payload)
+      case .all(let service, let scope):
+        let results = try await client.sendAll(service, scope: scope, payload)
+        try MessageReport.print(results, asJSON: self.options.json) { nil }
       case .actor(let actor): try await client.send(actor: actor, payload)
       }
     }
@@ -205,11 +226,20 @@ struct MessageServe: ClientCommand {
   func run(_ client: Client) async throws {
     let command = self.command
     let signals = Signals.received([SIGINT, SIGTERM, SIGHUP])
+    let notice = Task {
+      try await Task.sleep(for: .seconds(self.options.timeout))
+      CommandOutput.printError(
+        Terminal.escaped("btrpc: no process of \(self.scope.text) has accepted the service yet; still trying"))
+    }
+    defer { notice.cancel() }
     try await race {
       try await withErrorPath(self.scope.text) {
         try await client.host(
           self.service, in: self.scope.text, concurrency: self.concurrency,
-          attached: { place in CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)") }
+          attached: { place in
+            notice.cancel()
+            CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)")
+          }
         ) { message in
           try await MessageCommandRunner.run(command, message)
         }
