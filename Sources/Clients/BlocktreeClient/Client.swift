@@ -69,8 +69,11 @@ package func withClient<Result>(
 }
 
 private func withClient<Result>(_ client: Client, _ body: (Client) async throws -> Result) async throws -> Result {
-  try await withSession(
-    run: { await client.run() }, close: { client.core.beginGracefulShutdown() }, { try await body(client) })
+  try await withSession(run: { await client.run() }, close: { client.core.beginGracefulShutdown() }) {
+    let result = try await body(client)
+    await client.core.checkMembersIfDue()
+    return result
+  }
 }
 
 /// A client of one domain. Create it with ``withClient(_:configuration:_:)``, or create it yourself and run it as a

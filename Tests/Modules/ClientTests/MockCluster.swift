@@ -92,6 +92,9 @@ final class MockCluster: Sendable {
     var sealed: SealedStore?
     /// Nil during an election.
     var leader: Int? = 0
+    /// The members that GetStatus lists.
+    var listedMembers: [Int] = []
+    var statusCallCount: Int = 0
     /// Whether members that decline name the leader.
     var namesLeader = true
     /// Members that refuse every credential, like those of the former release before they have a store.

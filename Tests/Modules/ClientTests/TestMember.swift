@@ -27,8 +27,15 @@ struct TestMember: RegistrableRPCService {
   func registerMethods<Transport: ServerTransport>(with router: inout RPCRouter<Transport>) {
     router.answer(Blocktree_V1_ClusterService.Method.GetStatus.descriptor) {
       (_: Blocktree_V1_ClusterServiceGetStatusRequest) -> Blocktree_V1_ClusterServiceGetStatusResponse in
-      let leader = self.cluster.state.withLock { $0.leader }
+      let (leader, listed) = self.cluster.state.withLock { state in
+        state.statusCallCount += 1
+        return (state.leader, state.listedMembers)
+      }
       return .with { status in
+        status.members = listed.map { index in
+          let member = self.cluster.members[index]
+          return .with { ($0.process, $0.addresses) = (member.path, ["\(member.address)"]) }
+        }
         guard let leader else { return }
         status.leader.process = self.cluster.members[leader].path
         status.leader.addresses = ["\(self.cluster.members[leader].address)"]

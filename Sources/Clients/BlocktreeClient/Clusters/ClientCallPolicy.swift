@@ -9,6 +9,10 @@ struct ClientCallPolicy: CallPolicy {
   private(set) var state: ClusterCallState
   /// Use DNS once per call. Processes that are not in the root directory are dropped, and DNS would return them again.
   private var hasFoundByDNS = false
+  /// Whether this round waits for the profile's only address, as if no others were known. Remembered addresses must
+  /// not make calls fail on a slow network.
+  private var dialsWithoutLimit: Bool = false
+  private var hasDialledWithoutLimit: Bool = false
   /// The last error that did not refuse the caller's credential.
   private var lastNonRefusalError: BlocktreeError?
   /// Processes that do not know the call: how often each said so, and its last error.
@@ -22,10 +26,18 @@ struct ClientCallPolicy: CallPolicy {
   func dialLimit(
     for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
   ) -> (duration: Duration?, marksUnresponsive: Bool) {
-    let patience = registry.dialTimeout(for: endpoint, isPatient: self.state.waitsForProcesses)
+    let isUnlimited = self.dialsWithoutLimit && endpoint == self.onlyConfiguredEndpoint
+    let patience = isUnlimited ? nil : registry.dialTimeout(for: endpoint, isPatient: self.state.waitsForProcesses)
     // The configured timeout also limits connecting for a transfer, which has no timeout of its own.
     let limit = [patience, remaining ?? self.cluster.configuration.timeout].compactMap { $0 }.min()
     return (limit, patience == limit)
+  }
+
+  /// The profile's only address of this cluster, if further ones are remembered.
+  private var onlyConfiguredEndpoint: ClusterEndpoints.Endpoint? {
+    guard self.cluster.shared.memory?.remembered.isEmpty == false else { return nil }
+    let own = self.cluster.shared.profile.startingPoints.filter { $0.path?.parent == self.cluster.home }
+    return own.count == 1 ? own.first : nil
   }
 
   mutating func willSend(over connection: NodeConnection, _ schedule: inout RetrySchedule) {
@@ -59,6 +71,15 @@ struct ClientCallPolicy: CallPolicy {
 
   mutating func findProcesses(after failure: inout BlocktreeError, _ call: inout CallProgress) async -> Bool {
     for process in self.cluster.shared.profileReloader?.addedProcesses ?? [] { self.cluster.learn(process) }
+    if await self.findByDNS(after: &failure, call) { return true }
+    self.dialsWithoutLimit =
+      !self.hasDialledWithoutLimit && self.state.waitsForProcesses && self.state.lastAskedProcess == nil
+      && self.onlyConfiguredEndpoint != nil
+    self.hasDialledWithoutLimit = true
+    return self.dialsWithoutLimit
+  }
+
+  private mutating func findByDNS(after failure: inout BlocktreeError, _ call: CallProgress) async -> Bool {
     guard !self.hasFoundByDNS else { return false }
     switch await self.cluster.findProcessesByDNS(within: call.schedule.remaining(.now)) {
     case .found: self.hasFoundByDNS = true

@@ -33,7 +33,7 @@ final class ClusterCaller: Sendable {
   ///   - startingPoints: the processes from the profile.
   init(_ scope: TreePath?, _ startingPoints: [ClusterEndpoints.Endpoint] = [], _ shared: SharedClientState) {
     self.shared = shared
-    self.processes = ProcessCaller(scope, startingPoints, pool: shared.pool) {
+    self.processes = ProcessCaller(scope, startingPoints, pool: shared.pool, memory: shared.memory) {
       shared.processSearchCache.drop(process: $0)
     }
     self.watchConnections = WatchConnections(self.processes, pool: shared.pool, isAnonymous: shared.isAnonymous)

@@ -15,6 +15,7 @@ package final class ProcessCaller: Sendable {
   )
 
   private let pool: ConnectionPool
+  private let memory: MemberMemory?
   private let onFailure: @Sendable (_ process: TreePath) -> Void
   private let state: Mutex<State>
 
@@ -34,12 +35,14 @@ package final class ProcessCaller: Sendable {
   /// - Parameters:
   ///   - scope: the directory that contains the processes' credentials; nil if unknown.
   ///   - startingPoints: the processes from a profile.
+  ///   - memory: learns the outcome of each attempt to connect.
   ///   - onFailure: learns of each process that could not serve a call. It must not use this caller.
   package init(
     _ scope: TreePath?, _ startingPoints: [ClusterEndpoints.Endpoint] = [], pool: ConnectionPool,
-    onFailure: @escaping @Sendable (_ process: TreePath) -> Void = { _ in }
+    memory: MemberMemory? = nil, onFailure: @escaping @Sendable (_ process: TreePath) -> Void = { _ in }
   ) {
     self.pool = pool
+    self.memory = memory
     self.onFailure = onFailure
     self.state = Mutex(
       State(home: scope ?? .root, isHomeConfirmed: scope != nil, registry: ClusterEndpoints(startingPoints)))
@@ -125,6 +128,9 @@ package final class ProcessCaller: Sendable {
   ) async throws -> NodeConnection {
     let (registry, isAfterTimeout) = self.state.withLock { ($0.registry, $0.isAfterTimeout) }
     let limit = policy.dialLimit(for: place, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
+    let start = ContinuousClock.now
+    var reached: TreePath?
+    defer { self.memory?.noteDial(place.address, reaching: reached, after: .now - start) }
     let connection: NodeConnection
     do {
       connection = try await withTimeout(limit.duration) {
@@ -136,6 +142,7 @@ package final class ProcessCaller: Sendable {
         code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(place.address): no answer in time",
         metadata: ["address": "\(place.address)"], retry: .elsewhere)
     }
+    reached = connection.peer.path
     let home = connection.peer.path.parent ?? .root
     let belongs = self.state.withLock { state in
       if !state.isHomeConfirmed {

@@ -6,17 +6,18 @@ internal import Transport
 internal import Trust
 
 extension ClientRouter {
-  /// How often to check for clusters whose members should be read. Short-lived programs do not need them.
+  /// How often to check for clusters whose members should be read.
   private static var memberListCheckInterval: Duration { .seconds(1) }
+  /// How long reading the members may delay the end of a program.
+  private static var finalCheckTimeout: Duration { .seconds(1) }
 
   /// Regularly reads the members of known clusters. The profile may name only one process, and if that one is gone, the
   /// client could not find the others any more.
   func runMemberListRefresh() async {
-    // Anonymous callers may not read the members.
-    guard !self.isAnonymous else { return }
     var schedules: [ObjectIdentifier: MemberListSchedule] = [:]
     while (try? await Task.sleep(for: Self.memberListCheckInterval)) != nil {
-      let clusters = self.clusters
+      // Anonymous callers may not read the members.
+      let clusters = self.isAnonymous ? [] : self.clusters
       let now = ContinuousClock.now
       schedules = schedules.filter { entry in clusters.contains { ObjectIdentifier($0) == entry.key } }
       await withTaskGroup(of: (ObjectIdentifier, MemberListSchedule.Outcome).self) { group in
@@ -29,6 +30,16 @@ extension ClientRouter {
           schedules[cluster, default: MemberListSchedule()].record(outcome, at: now)
         }
       }
+      await self.shared.memory?.save()
+    }
+  }
+
+  /// Reads the members at the end of a short-lived program, unless a program of the profile has done that recently.
+  func checkMembersIfDue() async {
+    guard !self.isAnonymous, let memory = self.shared.memory else { return }
+    for cluster in self.clusters.filter({ memory.isCheckDue(for: $0.home) }) {
+      guard let connection = cluster.openConnection else { continue }
+      _ = await cluster.learnMembers(over: connection, within: Self.finalCheckTimeout)
     }
   }
 }
@@ -37,22 +48,27 @@ extension ClusterCaller {
   private static var memberListReadTimeout: Duration { .seconds(5) }
   private static var memberCountMax: Int { 64 }
 
-  fileprivate func learnMembers(over connection: NodeConnection) async -> MemberListSchedule.Outcome {
+  fileprivate func learnMembers(
+    over connection: NodeConnection, within timeout: Duration? = nil
+  ) async -> MemberListSchedule.Outcome {
     var options = CallOptions.defaults
-    options.timeout = Self.memberListReadTimeout
+    options.timeout = timeout ?? Self.memberListReadTimeout
     let cluster = Blocktree_V1_ClusterService.Client(wrapping: connection.client)
     let members: [Blocktree_V1_ClusterMember]
     do {
       members = try await cluster.getStatus(.init(), options: options).members
     } catch {
+      self.shared.memory?.noteMembers([], of: self.home)
       // This is only preparation, and later calls report problems themselves.
       return (try? BlocktreeError(thrown: error))?.isTransient == true ? .failed : .unchanged
     }
     let former = Set(self.endpoints)
-    for member in members.prefix(Self.memberCountMax) {
-      guard let path = try? TreePath(parsing: member.process) else { continue }
-      self.learn(KnownProcess(path: path, addresses: member.addresses.compactMap { try? NetworkAddress(parsing: $0) }))
+    let processes: [KnownProcess] = members.prefix(Self.memberCountMax).compactMap { member in
+      guard let path = try? TreePath(parsing: member.process) else { return nil }
+      return KnownProcess(path: path, addresses: member.addresses.compactMap { try? NetworkAddress(parsing: $0) })
     }
+    for process in processes { self.learn(process) }
+    self.shared.memory?.noteMembers(processes, of: self.home)
     return Set(self.endpoints) == former ? .unchanged : .changed
   }
 }

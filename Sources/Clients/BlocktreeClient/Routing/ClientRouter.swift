@@ -55,13 +55,14 @@ final class ClientRouter: Sendable {
     let shared = try SharedClientState(profile, configuration, now: now)
     var directories: [TreePath] = []
     var clusters: [TreePath: ClusterCaller] = [:]
+    let startingPoints = shared.memory?.startingPoints ?? profile.startingPoints
     if profile.startingPoints.isEmpty {
       // DNS will name processes of the root directory.
       directories.append(.root)
-      clusters[.root] = ClusterCaller(.root, [], shared)
+      clusters[.root] = ClusterCaller(.root, startingPoints, shared)
     }
     // Assume that processes without a path belong to the root directory, until they say otherwise.
-    let groups = Dictionary(grouping: profile.startingPoints) { Self.directory(of: $0) }
+    let groups = Dictionary(grouping: startingPoints) { Self.directory(of: $0) }
     for point in profile.startingPoints {
       let directory = Self.directory(of: point)
       guard clusters[directory] == nil, let points = groups[directory] else { continue }
@@ -108,6 +109,7 @@ final class ClientRouter: Sendable {
       await self.shared.pool.run()
       group.cancelAll()
     }
+    await self.shared.memory?.save()
   }
 
   func beginGracefulShutdown() {

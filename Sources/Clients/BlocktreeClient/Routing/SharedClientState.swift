@@ -23,6 +23,8 @@ final class SharedClientState: Sendable {
   let dnsBootstrap: DNSBootstrap?
   /// Nil if the profile has no certificate, or was not read from a directory.
   let profileReloader: ProfileReloader?
+  /// Nil if the client neither uses nor keeps remembered members.
+  let memory: MemberMemory?
   /// Connects only directly, without the help of other processes.
   let dialer: Dialer
   /// Connects with the help of other processes; nil for anonymous callers, who get no help.
@@ -57,6 +59,7 @@ final class SharedClientState: Sendable {
       try DNSBootstrap(name, servers: servers)
     }
     self.profile = profile
+    self.memory = MemberMemory(profile)
     self.configuration = configuration
     self.now = now
     self.processSearchCache = ProcessSearchCache(now: now)

@@ -26,18 +26,21 @@ struct ProfileShow: AsyncParsableCommand {
     var expires: String?
     var hasAuthority: Bool
     var addresses: [String]
+    var remembered: [String]
     var dns: String?
   }
 
   func run() async throws {
     let profile = try self.options.loadProfile()
     let expires = profile.expires
+    func describe(_ point: Profile.StartingPoint) -> String {
+      point.path.map { "\(point.address) (\($0))" } ?? "\(point.address)"
+    }
     let shown = Shown(
       directory: self.options.profileDirectory, domain: profile.domain, path: profile.path,
       expires: expires?.description, hasAuthority: profile.authority != nil,
-      addresses: profile.startingPoints.map { point in
-        point.path.map { "\(point.address) (\($0))" } ?? "\(point.address)"
-      }, dns: profile.dns)
+      addresses: profile.startingPoints.map(describe),
+      remembered: MemberMemory(profile)?.remembered.map(describe) ?? [], dns: profile.dns)
     if self.options.json { return try JSONOutput.print(shown) }
     var rows = [
       ["profile:", shown.directory], ["domain:", "bt://\(shown.domain)/"], ["you are:", shown.path ?? "anonymous"],
@@ -45,6 +48,7 @@ struct ProfileShow: AsyncParsableCommand {
     if let expires { rows.append(["expires:", Format.time(expires)]) }
     rows.append(["authority:", shown.hasAuthority ? "yes, you can add processes and users" : "no"])
     rows.append(["addresses:", shown.addresses.joined(separator: ", ")])
+    if !shown.remembered.isEmpty { rows.append(["remembered:", shown.remembered.joined(separator: ", ")]) }
     if let dns = shown.dns { rows.append(["DNS name:", dns]) }
     for line in Format.table(rows) { try CommandOutput.printLine(line) }
   }
