@@ -25,6 +25,9 @@ type Client struct {
 
 	mutex   sync.Mutex
 	profile *profile
+	// Both are nil if the caller has chosen the processes, and finder also without a DNS name.
+	memory *memory
+	finder *dnsFinder
 	// By path.
 	processes map[string]*process
 	// By directory.
@@ -74,11 +77,16 @@ func (c *Client) begin() error {
 	if _, err := profile.credential(); err != nil {
 		return err
 	}
-	starting := profile.processes
-	if len(c.Processes) > 0 {
-		starting = c.Processes
-	}
+	starting := c.Processes
+	c.memory, c.finder = nil, nil
 	if len(starting) == 0 {
+		c.memory = newMemory(profile)
+		starting = c.memory.startingProcesses()
+		if profile.dns != "" {
+			c.finder = &dnsFinder{profile: profile, turn: make(chan struct{}, 1)}
+		}
+	}
+	if len(starting) == 0 && c.finder == nil {
 		return newProfileError(folder, errors.New("profile.json names no process"))
 	}
 	c.profile, c.home, c.isClosed = profile, nil, false
@@ -93,6 +101,11 @@ func (c *Client) begin() error {
 		process := c.process(one)
 		process.isFixed = len(c.Processes) > 0
 		cluster.add(process)
+	}
+	if len(c.home) == 0 {
+		// DNS will name a process.
+		c.home = []*cluster{c.cluster("/")}
+		c.home[0].isHome = true
 	}
 	return nil
 }
@@ -118,7 +131,7 @@ func (c *Client) clusterOf(process *process) *cluster {
 func (c *Client) process(description Process) *process {
 	known := c.processes[description.Path]
 	if known == nil {
-		known = &process{path: description.Path, profile: c.profile}
+		known = &process{path: description.Path, profile: c.profile, memory: c.memory}
 		known.pool = newConnectionPool(known.connect, c.profile.isAnonymous())
 		known.pool.isClosed = c.isClosed
 		c.processes[description.Path] = known

@@ -25,36 +25,13 @@ const callTimeoutMax = 10 * time.Minute
 // The error has the reason NO_SUCH_SERVICE if no program hosts the service there, and MESSAGE_REFUSED if the program
 // refuses the message: Metadata["refusal"] says why.
 func (c *Client) Call(ctx context.Context, directory string, service string, data []byte) ([]byte, error) {
-	timeout := callTimeout
-	if deadline, isLimited := ctx.Deadline(); isLimited {
-		timeout = time.Until(deadline)
-	}
-	request := &blocktreev1.CallRequest{
-		Scope: directory, Service: service, Payload: &blocktreev1.Payload{Data: data}, TimeoutMs: milliseconds(timeout),
-	}
-	var answer *blocktreev1.CallResponse
-	err := c.message(ctx, directory, service, func(a *attempt) error {
-		var receiver peer.Peer
-		var err error
-		answer, err = blocktreev1.NewRelayServiceClient(a.ClientConn).Call(ctx, request, grpc.Peer(&receiver))
-		a.isSent = receiver.Addr != nil
-		return err
-	})
-	return answer.GetPayload().GetData(), err
+	return outgoing{scope: directory, service: service, data: data, isCall: true}.toDirectory(ctx, c)
 }
 
 // Send sends a message that wants no answer, and returns when the program has received it. Otherwise it is as Call.
 func (c *Client) Send(ctx context.Context, directory string, service string, data []byte) error {
-	request := &blocktreev1.SendRequest{Scope: directory, Service: service, Payload: &blocktreev1.Payload{Data: data}}
-	if deadline, isLimited := ctx.Deadline(); isLimited {
-		request.TimeoutMs = milliseconds(time.Until(deadline))
-	}
-	return c.message(ctx, directory, service, func(a *attempt) error {
-		var receiver peer.Peer
-		_, err := blocktreev1.NewRelayServiceClient(a.ClientConn).Send(ctx, request, grpc.Peer(&receiver))
-		a.isSent = receiver.Addr != nil
-		return err
-	})
+	_, err := outgoing{scope: directory, service: service, data: data}.toDirectory(ctx, c)
+	return err
 }
 
 func milliseconds(duration time.Duration) uint32 {
@@ -66,70 +43,127 @@ func milliseconds(duration time.Duration) uint32 {
 	return uint32(duration / time.Millisecond)
 }
 
-// message tries each process of a directory, until one hosts the service.
-func (c *Client) message(ctx context.Context, directory string, service string, try func(*attempt) error) error {
-	processes, err := c.members(ctx, directory)
+// An outgoing is a message to a service.
+type outgoing struct {
+	scope, service string
+	// The only program that may get it; empty for any.
+	actor  string
+	data   []byte
+	isCall bool
+}
+
+func (m outgoing) noSuchService() *Error {
+	return &Error{
+		Code: codes.NotFound, Reason: reasonNoSuchService, Message: "no program hosts the service " + m.service,
+		Metadata: map[string]string{"scope": m.scope},
+	}
+}
+
+// deliver makes one attempt at one process.
+func (m outgoing) deliver(ctx context.Context, process *process) (data []byte, failure *Error, isSent bool) {
+	var timeout uint32
+	if deadline, isLimited := ctx.Deadline(); isLimited {
+		timeout = milliseconds(time.Until(deadline))
+	} else if m.isCall {
+		timeout = milliseconds(callTimeout)
+	}
+	relay, payload := blocktreev1.NewRelayServiceClient(process.connection(longCall)), &blocktreev1.Payload{Data: m.data}
+	var receiver peer.Peer
+	var answer *blocktreev1.CallResponse
+	var err error
+	if m.isCall {
+		answer, err = relay.Call(ctx, &blocktreev1.CallRequest{
+			Scope: m.scope, Service: m.service, Actor: m.actor, Payload: payload, TimeoutMs: timeout,
+		}, grpc.Peer(&receiver))
+	} else {
+		_, err = relay.Send(ctx, &blocktreev1.SendRequest{
+			Scope: m.scope, Service: m.service, Actor: m.actor, Payload: payload, TimeoutMs: timeout,
+		}, grpc.Peer(&receiver))
+	}
+	if isSent = receiver.Addr != nil; err != nil {
+		failure = newError(err)
+		failure.MayBeDone = isSent && failure.isOutcomeUnknown()
+	}
+	return answer.GetPayload().GetData(), failure, isSent
+}
+
+func (m outgoing) toDirectory(ctx context.Context, c *Client) ([]byte, error) {
+	processes, err := c.members(ctx, m.scope)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	missing := &Error{
-		Code: codes.NotFound, Reason: reasonNoSuchService, Message: "no program hosts the service " + service,
-		Metadata: map[string]string{"scope": directory},
+	answer, failure, _ := m.toFirst(ctx, processes)
+	if failure != nil {
+		return nil, failure
 	}
+	return answer, nil
+}
+
+// toFirst tries each process, until one hosts the service. If isUndelivered, no process has taken the message.
+func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byte, failure *Error, isUndelivered bool) {
+	missing := m.noSuchService()
 	for _, process := range processes {
-		attempt := &attempt{ClientConn: process.connection(longCall)}
-		err := try(attempt)
-		if err == nil {
-			return nil
-		}
-		failure := newError(err)
-		switch {
+		switch answer, failure, isSent := m.deliver(ctx, process); {
+		case failure == nil:
+			return answer, nil, false
 		case failure.Reason == reasonNoSuchService, failure.isUnknownCall():
-		case failure.isTransient() && !attempt.isSent:
+		case failure.isTransient() && !isSent:
 			// The service may be there.
 			missing = failure
 		default:
-			failure.MayBeDone = attempt.isSent && failure.isOutcomeUnknown()
-			return failure
+			return nil, failure, false
 		}
 	}
-	return missing
+	return nil, missing, true
 }
 
 // members finds the processes in a directory.
 func (c *Client) members(ctx context.Context, directory string) ([]*process, error) {
-	if !isClean(directory) {
-		return nil, &Error{
+	_, processes, err := c.find(ctx, directory, blocktreev1.FindKind_FIND_KIND_CONTAINED)
+	return processes, err
+}
+
+// find returns the processes in or nearest to a scope, and their directory, which is empty if there are none.
+func (c *Client) find(ctx context.Context, scope string, kind blocktreev1.FindKind) (string, []*process, error) {
+	if !isClean(scope) {
+		return "", nil, &Error{
 			Code: codes.InvalidArgument, Reason: "INVALID_PATH", Message: "the directory must be a path such as /site",
-			Metadata: map[string]string{"path": directory},
+			Metadata: map[string]string{"path": scope},
 		}
 	}
-	if len(c.Processes) > 0 {
+	if len(c.Processes) > 0 && kind == blocktreev1.FindKind_FIND_KIND_CONTAINED {
 		if err := c.begin(); err != nil {
-			return nil, err
+			return "", nil, err
 		}
 		c.mutex.Lock()
 		defer c.mutex.Unlock()
 		// No others are dialled.
-		return c.cluster(directory).all(), nil
+		return scope, c.cluster(scope).all(), nil
 	}
 	var found *blocktreev1.FoundProcesses
 	// The credentials of a directory's processes are stored by the cluster above it.
-	operation := operation{path: path.Dir(directory), subject: directory, isRepeatable: true}
+	operation := operation{path: path.Dir(scope), subject: scope, isRepeatable: true}
+	if kind == blocktreev1.FindKind_FIND_KIND_NEAREST {
+		operation.path = scope
+	}
 	err := c.perform(ctx, operation, func(a *attempt) error {
-		request := &blocktreev1.FindRequest{Scope: directory, Kind: blocktreev1.FindKind_FIND_KIND_CONTAINED}
+		request := &blocktreev1.FindRequest{Scope: scope, Kind: kind}
 		answer, err := blocktreev1.NewDiscoveryServiceClient(a.ClientConn).Find(ctx, request)
 		if err != nil {
 			return err
 		}
+		for _, named := range []*blocktreev1.FoundProcesses{answer.GetRedirect().GetNearestAbove(), answer.GetFound()} {
+			if isClean(named.GetDirectory()) && isWithin(scope, named.Directory) {
+				found = named
+			}
+		}
 		if others := answer.GetRedirect(); others != nil {
 			return redirectedAnswer(others)
 		}
-		found = answer.GetFound()
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -139,5 +173,5 @@ func (c *Client) members(ctx context.Context, directory string) ([]*process, err
 			processes = append(processes, c.process(Process{Path: one.Path, Addresses: one.Addresses}))
 		}
 	}
-	return processes, nil
+	return found.GetDirectory(), processes, nil
 }

@@ -31,6 +31,9 @@ type process struct {
 	path    string
 	profile *profile
 	pool    *connectionPool
+	memory  *memory
+	// The address of each net.Conn, until its handshake ends.
+	dialled sync.Map
 	// Whether the caller has chosen the addresses.
 	isFixed bool
 
@@ -61,9 +64,9 @@ func (p *process) learn(addresses []string) {
 	p.addresses = merged
 }
 
-func contains(list []string, text string) bool {
+func contains[T comparable](list []T, wanted T) bool {
 	for _, one := range list {
-		if one == text {
+		if one == wanted {
 			return true
 		}
 	}
@@ -97,12 +100,37 @@ func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
 	err := errors.New("no address of " + p.path + " is known")
 	for _, address := range addresses {
 		var connection net.Conn
+		start := time.Now()
 		if connection, err = (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address); err == nil {
+			p.dialled.Store(connection, address)
 			return connection, nil
 		}
+		p.memory.noteUnreachable(address, time.Since(start))
 	}
 	p.failed(err.Error() + "; start it, or run 'btrpc forward " + p.path + "' if it is behind a router")
 	return nil, err
+}
+
+// handshakeEnded remembers an address that has worked. After a failure, the next dial begins with the other addresses.
+func (p *process) handshakeEnded(connection net.Conn, waited time.Duration, err error) {
+	value, _ := p.dialled.LoadAndDelete(connection)
+	address, isKnown := value.(string)
+	if !isKnown {
+		return
+	} else if err == nil {
+		p.memory.noteReached(endpoint{p.path, address})
+		return
+	}
+	p.memory.noteUnreachable(address, waited)
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	var others []string
+	for _, one := range p.addresses {
+		if one != address {
+			others = append(others, one)
+		}
+	}
+	p.addresses = append(others, address)
 }
 
 func (p *process) failed(failure string) {
@@ -151,7 +179,9 @@ func (c *refusalCredentials) ClientHandshake(
 	ctx context.Context, authority string, connection net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	c.process.refused(nil)
+	start := time.Now()
 	secured, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, connection)
+	c.process.handshakeEnded(connection, time.Since(start), err)
 	if err != nil {
 		failure := err.Error()
 		if errors.As(err, &x509.HostnameError{}) {

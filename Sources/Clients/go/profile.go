@@ -36,6 +36,8 @@ type profile struct {
 	roots     *x509.CertPool
 	domain    string
 	processes []Process
+	// The domain's DNS name; empty for none.
+	dns string
 }
 
 // profileVersion is the newest version of profile.json that this package reads.
@@ -79,6 +81,7 @@ func readProfile(folder string) (*profile, error) {
 	}
 	var description struct {
 		Version   int       `json:"version"`
+		DNS       string    `json:"dns"`
 		Processes []Process `json:"processes"`
 	}
 	if err := json.Unmarshal(text, &description); err != nil {
@@ -90,7 +93,9 @@ func readProfile(folder string) (*profile, error) {
 	key := sha256.Sum256(certificate.RawSubjectPublicKeyInfo)
 	roots := x509.NewCertPool()
 	roots.AddCert(certificate)
-	return &profile{folder: folder, roots: roots, domain: encode(key[:]), processes: description.Processes}, nil
+	return &profile{
+		folder: folder, roots: roots, domain: encode(key[:]), processes: description.Processes, dns: description.DNS,
+	}, nil
 }
 
 func (p *profile) isAnonymous() bool {

@@ -23,6 +23,8 @@ const (
 	pauseMax = 500 * time.Millisecond
 	// redirectCountMax is how many redirects one operation follows.
 	redirectCountMax = 64
+	// memberWaitMax is how long learning the members for the profile may delay an operation.
+	memberWaitMax = time.Second
 )
 
 // An operation is what a search needs to know of a call.
@@ -77,6 +79,8 @@ type search struct {
 	isUncertain bool
 	// Whether a session was lost already.
 	hasRenewed bool
+	// Whether DNS has named a process already.
+	hasFoundByDNS bool
 	// When an operation without a deadline fails; zero while all is well.
 	end  time.Time
 	last *Error
@@ -123,7 +127,7 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 		}
 		if err == nil {
 			s.cluster.prefer(process)
-			s.client.learnMembers(s.cluster, process.connection(shortCall))
+			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
 			return nil
 		}
 		if attempt.isFinal {
@@ -133,6 +137,9 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 			s.end = time.Now().Add(patience)
 		}
 		failure := newError(err)
+		if failure.isRefusal() || failure.Reason == reasonRedirected {
+			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
+		}
 		err = s.failed(ctx, process, attempt, failure)
 		if err != nil && s.canCancel && s.isUncertain && failure.isRefusal() && failure.Reason != reasonSessionUnknown {
 			s.canCancel = false
@@ -192,6 +199,9 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	if s.last.isLasting() {
 		return nil, s.last
 	}
+	if s.last.Reason == reasonPeerUnreachable && s.findByDNS(ctx) {
+		return s.next(ctx)
+	}
 	pause := pauseMax
 	if s.roundCount < 5 {
 		pause = pauseMin << s.roundCount
@@ -217,6 +227,22 @@ func (s *search) next(ctx context.Context) (*process, error) {
 		s.turn(s.client.route(s.path))
 	}
 	return s.next(ctx)
+}
+
+// findByDNS turns to a process of the root directory that DNS names, and reports whether there is one.
+func (s *search) findByDNS(ctx context.Context) bool {
+	s.client.mutex.Lock()
+	finder := s.client.finder
+	s.client.mutex.Unlock()
+	mayTurn := s.cluster.directory == "/" || s.cluster.isHome && !s.isUncertain
+	if finder == nil || s.only != nil || s.hasFoundByDNS || !mayTurn {
+		return false
+	}
+	found := finder.find(ctx)
+	if s.hasFoundByDNS = len(found) > 0; s.hasFoundByDNS {
+		s.turn(s.client.learn("/", found, redirectLifetimeMax))
+	}
+	return s.hasFoundByDNS
 }
 
 // ended says why an operation was not performed in time.
@@ -345,26 +371,40 @@ func (c *Client) member(cluster *cluster, described Process) *process {
 
 // learnMembers asks a cluster now and then who its members are. The profile may name one only, and others may have
 // joined since: when that one is gone, no other process could be found.
-func (c *Client) learnMembers(cluster *cluster, connection grpc.ClientConnInterface) {
+func (c *Client) learnMembers(ctx context.Context, cluster *cluster, connection grpc.ClientConnInterface) {
 	if len(c.Processes) > 0 || !cluster.mustLearn() {
 		return
 	}
 	c.mutex.Lock()
-	background := c.background
+	background, memory := c.background, c.memory
 	c.mutex.Unlock()
+	mustWait, done := memory.isCheckDue(cluster.directory), make(chan struct{})
 	go func() {
+		defer close(done)
 		ctx, cancel := context.WithTimeout(background, dialTimeout)
 		defer cancel()
 		request := &blocktreev1.ClusterServiceGetStatusRequest{}
-		answer, err := blocktreev1.NewClusterServiceClient(connection).GetStatus(ctx, request)
-		if err != nil || errors.Is(ctx.Err(), context.Canceled) {
-			// An operation that needs another process will say what is wrong.
+		// Ignore errors: an operation that needs another process will say what is wrong.
+		answer, _ := blocktreev1.NewClusterServiceClient(connection).GetStatus(ctx, request)
+		if errors.Is(ctx.Err(), context.Canceled) {
 			return
 		}
-		for _, member := range answer.Members {
+		var members []Process
+		for _, member := range answer.GetMembers() {
 			if isClean(member.Process) {
-				c.member(cluster, Process{Path: member.Process, Addresses: member.Addresses})
+				described := Process{Path: member.Process, Addresses: member.Addresses}
+				members = append(members, described)
+				c.member(cluster, described)
 			}
 		}
+		memory.noteMembers(cluster.directory, members)
 	}()
+	// The program may end right after its operation.
+	if mustWait {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		case <-time.After(memberWaitMax):
+		}
+	}
 }

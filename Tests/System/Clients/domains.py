@@ -40,7 +40,10 @@ class Domain:
             self._kill(process)
 
     def copy_profile(self, target: Path) -> None:
-        shutil.copytree(self._folder / "node1/profile", target)
+        shutil.copytree(self._folder / "node1/profile", target, ignore=shutil.ignore_patterns("*members.json*"))
+
+    def address(self, process: str) -> str:
+        return self._addresses[process]
 
     def run(self, program: str, *arguments: object, data: bytes = b"") -> bytes:
         command = [str(each) for each in (self._programs / program, *arguments)]
@@ -135,7 +138,7 @@ class ReplicatedDomain(Domain):
         return eventually("the cluster has a leader and three voters", probe)
 
 
-def name_processes(profile: Path, addresses: dict[str, str]) -> None:
+def name_processes(profile: Path, addresses: dict[str, str], **settings: str) -> None:
     file = profile / "profile.json"
     processes = [{"path": path, "addresses": [address]} for path, address in addresses.items()]
-    file.write_text(json.dumps({**json.loads(file.read_text()), "processes": processes}))
+    file.write_text(json.dumps({**json.loads(file.read_text()), "processes": processes, **settings}))

@@ -2,17 +2,21 @@
 """The table of scenarios, in the order of the duties in docs/clients.md."""
 
 import contextlib
+import json
 import os
 import select
+import socket
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from domains import Domain, ProxiedDomain, ReplicatedDomain
+from domains import Domain, ProxiedDomain, ReplicatedDomain, name_processes
 from driver import Driver, Request
 from expectations import HANG_SECONDS, eventually, expect, expect_equal
+from nameserver import NameServer
 from scene import Scene
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -457,6 +461,11 @@ def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> N
     unlock(held)
     eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
 
+    def outcomes() -> list[str]:
+        return [outcome for _, outcome in client.do("call_all", "/", service=scene.service, text="all")]
+
+    eventually("a call to all reports the dead process", lambda: outcomes() == ["all", "PEER_UNREACHABLE"])
+
 
 # Messages
 
@@ -505,6 +514,83 @@ def interrupted_call_is_not_retried(scene: Scene, client: Driver) -> None:
     host.resume()
     eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
     expect_equal(len(host.events("paused")), 1)
+
+
+@scenario()
+def hosting_needs_a_process(scene: Scene, client: Driver) -> None:
+    client.start("host", scene.directory, service=scene.service).fails("PEER_UNREACHABLE")
+
+
+@scenario(ReplicatedDomain)
+def messages_reach_the_nearest_host(scene: Scene, client: Driver) -> None:
+    scope, message = scene.site_directory() + "/missing", {"service": scene.service, "nearest": True}
+    client.start("call", scope, text="none", **message).fails("NO_SUCH_SERVICE")
+    far = scene.host(client)
+    expect_equal(client.do("call", scope, text="far", **message), "far")
+    near = scene.host(client, "/site")
+    client.start("call", scope, text="refuse", **message).fails("MESSAGE_REFUSED", may_be_done=None)
+    client.do("send", scope, text="near", **message)
+    expect_equal(near.events("handled", 2), ["ready", "near"])
+    expect_equal(far.events("handled", 2), ["ready", "far"])
+
+
+@scenario(ReplicatedDomain)
+def messages_reach_all_hosts_once(scene: Scene, client: Driver) -> None:
+    def outcomes(op: str, text: str) -> list[str]:
+        return [outcome for _, outcome in client.do(op, "/", service=scene.service, text=text)]
+
+    client.start("call_all", "/site", service=scene.service, text="none").fails("NO_SUCH_SERVICE")
+    hosts = [client.start("host", "/", service=scene.service) for _ in range(3)]
+    eventually("all programs answer", lambda: outcomes("call_all", "refuse") == ["MESSAGE_REFUSED"] * 3)
+    expect_equal(outcomes("call_all", "call"), ["call"] * 3)
+    expect_equal(outcomes("send_all", "send"), [""] * 3)
+    for host in hosts:
+        expect_equal(host.events("handled", 2), ["call", "send"])
+
+
+# Profiles
+
+
+def remembered(scene: Scene) -> set[str]:
+    """The addresses that btrpc finds in the memory of the client's profile."""
+    shown = json.loads(scene.domain.run("btrpc", "--profile", scene.profile, "profile", "show", "--json"))
+    return {entry.split()[0] for entry in shown["remembered"]}
+
+
+def unused_address(scene: Scene) -> tuple[socket.socket, str]:
+    """An address that refuses connections until its socket listens."""
+    port = scene.enter_context(socket.socket())
+    port.bind(("127.0.0.1", 0))
+    return port, f"127.0.0.1:{port.getsockname()[1]}"
+
+
+@scenario(ReplicatedDomain)
+def members_found_by_dns_are_remembered(scene: Scene, _: Driver) -> None:
+    addresses = {scene.domain.address(member) for member in ReplicatedDomain.MEMBERS}
+    dns = scene.enter_context(NameServer(scene.domain.address("/node2")))
+    name_processes(scene.profile, {"/node1": unused_address(scene)[1]}, dns="example.test")
+    (scene.profile / "members.json").write_text('{"origin": [')
+    scene.connect(dns_server=dns.address).do("stat", "/")
+    eventually("all members are remembered", lambda: remembered(scene) == addresses)
+    dns.query_count = 0
+    scene.connect(dns_server=dns.address).do("mkdir", scene.file)
+    expect_equal(dns.query_count, 0)
+
+
+@scenario()
+def read_only_memory_avoids_a_silent_address(scene: Scene, _: Driver) -> None:
+    port, silent = unused_address(scene)
+    port.listen()
+    name_processes(scene.profile, {"/node1": silent})
+    member = {"path": "/node1", "address": scene.domain.address("/node1")}
+    memory = json.dumps({"origin": [silent], "members": [member], "silent": {silent: int(time.time())}})
+    file = scene.profile / "members.json"
+    file.write_text(memory)
+    scene.profile.chmod(0o500)
+    scene.callback(scene.profile.chmod, 0o700)
+    scene.connect().do("mkdir", scene.file)
+    expect(not select.select([port], [], [], 0)[0], "the client has dialled the silent address")
+    expect_equal(file.read_text(), memory)
 
 
 # Mounts show the client's data

@@ -24,15 +24,15 @@ class Scene(contextlib.ExitStack):
         #: A path in the directory. The file does not exist at first.
         self.file = f"{self.directory}/file"
         self._command = command
-        self._profile = folder / "profile"
+        self.profile = folder / "profile"
         domain.repair()
-        domain.copy_profile(self._profile)
+        domain.copy_profile(self.profile)
         domain.btrpc("mkdir", self.directory)
 
-    def connect(self, timeout: int = 60) -> Driver:
+    def connect(self, timeout: int = 60, **options: str) -> Driver:
         """Starts a driver."""
         client = self.enter_context(contextlib.closing(Driver(self._command)))
-        client.do("connect", profile=str(self._profile), timeout=timeout)
+        client.do("connect", profile=str(self.profile), timeout=timeout, **options)
         return client
 
     def site_directory(self) -> str:
@@ -77,7 +77,7 @@ class Scene(contextlib.ExitStack):
         """Mounts the directory with the client's profile."""
         folder = self.folder / "mounted"
         folder.mkdir(exist_ok=True)
-        self.domain.run("btrpc", "--profile", self._profile, "mount", *options, self.directory, folder)
+        self.domain.run("btrpc", "--profile", self.profile, "mount", *options, self.directory, folder)
         try:
             yield folder
             self.domain.run("btrpc", "umount", folder)

@@ -53,8 +53,9 @@ class Request:
         self._print(event="paused")
         self.resumed.acquire()
 
-    def connect(self, profile: str, timeout: float) -> None:
+    def connect(self, profile: str, timeout: float, dns_server: str = "") -> None:
         global domain
+        os.environ["BLOCKTREE_DNS_SERVERS"] = dns_server
         domain = blocktree.connect(profile, timeout=timeout)
 
     def stat(self, path: str) -> int:
@@ -129,11 +130,21 @@ class Request:
 
         domain.host(path, {service: handle})
 
-    def call(self, path: str, service: str, text: str) -> str:
-        return domain.call(path, service, text.encode(), timeout=domain.timeout).decode()
+    def call(self, path: str, service: str, text: str, nearest: bool = False) -> str:
+        return domain.call(path, service, text.encode(), timeout=domain.timeout, nearest=nearest).decode()
 
-    def send(self, path: str, service: str, text: str) -> None:
-        domain.send(path, service, text.encode())
+    def send(self, path: str, service: str, text: str, nearest: bool = False) -> None:
+        domain.send(path, service, text.encode(), nearest=nearest)
+
+    def call_all(self, path: str, service: str, text: str) -> object:
+        return describe(domain.call_all(path, service, text.encode()))
+
+    def send_all(self, path: str, service: str, text: str) -> object:
+        return describe(domain.send_all(path, service, text.encode()))
+
+
+def describe(results: list[blocktree.HostResult]) -> list[list[str]]:
+    return [[host.process, host.error.reason if host.error else host.data.decode()] for host in results]
 
 
 def main() -> None:

@@ -13,6 +13,7 @@
 import atexit
 import gc
 
+from ._broadcast import HostResult
 from ._domain import Domain, connect
 from ._errors import (
     AlreadyExists,
@@ -34,6 +35,7 @@ __all__ = [
     "AlreadyExists",
     "Domain",
     "Error",
+    "HostResult",
     "IsADirectory",
     "Lock",
     "Message",

@@ -16,6 +16,7 @@ import grpc
 from ._connection import Connection, Method, closed
 from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, was_not_sent
 from ._fork import GUARD
+from ._memory import Member, Memory
 from ._paths import parent
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -32,7 +33,9 @@ PAUSE_MIN, PAUSE_MAX = 0.01, 1.0
 ELECTION_PAUSE_MAX = 0.1
 # A cluster drops sessions that were unused for a long time.
 SESSION_LIFETIME = 600.0
-PROCESS_COUNT_MAX = 64
+PROCESS_COUNT_MAX = 128
+# How long calls share the result of a lookup in DNS.
+LOOKUP_INTERVAL = 2.0
 # A connection carries 256 calls, or 32 of an anonymous caller. The rest is for threads that choose it at the same time.
 CALL_COUNT_MAX, ANONYMOUS_CALL_COUNT_MAX = 200, 24
 CONNECTION_COUNT_MAX = 64
@@ -152,8 +155,10 @@ class Session:
 class Cluster:
     """The processes of one directory."""
 
-    def __init__(self, profile: Profile, directory: str) -> None:
+    def __init__(self, profile: Profile, directory: str, memory: Memory | None = None) -> None:
         self.directory = directory
+        self._memory: Memory | None = memory
+        self._next_lookup: float = 0.0
         self._profile = profile
         #: In the order of attempts. The process that has answered last comes first.
         self._processes: tuple[Process, ...] = ()
@@ -204,6 +209,10 @@ class Cluster:
         while True:
             process = next((process for process in self.preferring(first) if process not in asked), None)
             if process is None:
+                if error is None or was_not_sent(error):
+                    self._look_up(patience.left)
+                    if not asked.issuperset(self._processes):
+                        continue
                 if error is None:
                     error = make_error(f"no process of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
                     error._is_unreachable = True
@@ -232,6 +241,8 @@ class Cluster:
                     self._served(process)
                 return answer
             asked.add(process)
+            if self._memory and was_not_sent(error):
+                self._memory.note_unreachable(process.address, time.monotonic() - begin)
             if error.reason == "NOT_LEADER":
                 leader = error.metadata.get("leader")
                 if leader:
@@ -262,7 +273,21 @@ class Cluster:
                         raise self._outcome(error, may_be_done)
             else:
                 # Every refusal has a reason. Without one, the answer was lost.
+                if self._memory and error.reason:
+                    self._memory.note_reached(Member(process.path, process.address))
+                    if self._memory.is_check_due(self.directory):
+                        self._learn_members(process)
                 raise self._outcome(error, may_be_done or not error.reason)
+
+    def _look_up(self, timeout: float) -> None:
+        """Learns a process of the root directory from DNS."""
+        if self.directory != "/" or not self._profile.dns or time.monotonic() < self._next_lookup:
+            return
+        from ._dns import Lookup  # The import is slow, and rarely needed.
+
+        if found := Lookup(self._profile, timeout).first_process():
+            self.learn(found.path, [found.address], leads=True)
+        self._next_lookup = time.monotonic() + LOOKUP_INTERVAL
 
     def _outcome(self, error: Error, may_be_done: bool) -> Error:
         error.may_be_done = may_be_done
@@ -286,6 +311,8 @@ class Cluster:
         with GUARD.lock:
             others = [other for other in self._processes if other is not process]
             self._processes = (process, *others)
+        if self._memory:
+            self._memory.note_reached(Member(process.path, process.address))
         self._learn_members(process)
 
     def _learn_members(self, process: Process) -> None:
@@ -294,7 +321,9 @@ class Cluster:
         try:
             found = process.connection.call(FIND)(request, timeout=5).found
         except (grpc.RpcError, Error):
-            return  # The result is needed only after a failure.
+            found = discovery.FoundProcesses()  # The result is needed only after a failure.
+        if self._memory:
+            self._memory.note_members(self.directory, {member.path: member.addresses for member in found.processes})
         if found.directory != self.directory:
             return
         for member in found.processes:

@@ -14,6 +14,7 @@ from typing import Any, BinaryIO, Literal, TypeVar, overload
 import grpc
 
 from . import _files, _messages, _watch
+from ._broadcast import Broadcast, HostResult
 from ._errors import make_error
 from ._fork import GUARD
 from ._lock import Lock
@@ -244,23 +245,56 @@ class Domain:
     # Services
 
     def call(
-        self, directory: Path, service: str, data: Data = b"", *, type_name: str = "", timeout: float = 10.0
+        self,
+        directory: Path,
+        service: str,
+        data: Data = b"",
+        *,
+        type_name: str = "",
+        timeout: float = 10.0,
+        nearest: bool = False,
     ) -> bytes:
         """Asks a service that a program hosts in a directory. The program gets the message once at most.
 
-        `data` is a protobuf message, or bytes, whose meaning `type_name` can tell.
+        `data` is a protobuf message, or bytes, whose meaning `type_name` can tell. With `nearest`, the call goes to
+        the closest directory at or above the path that has the service.
         """
         directory = os.fsdecode(directory)
         request = messages.CallRequest(
             scope=directory, service=service, payload=payload(data, type_name), timeout_ms=int(timeout * 1000)
         )
-        return self._services.call(directory, CALL, request, timeout).payload.data
+        deliver = self._services.call_nearest if nearest else self._services.call
+        return deliver(directory, CALL, request, timeout).payload.data
 
-    def send(self, directory: Path, service: str, data: Data = b"", *, type_name: str = "") -> None:
+    def send(
+        self, directory: Path, service: str, data: Data = b"", *, type_name: str = "", nearest: bool = False
+    ) -> None:
         """Sends a message to a service, without a reply. Returns when a program has received it."""
         directory = os.fsdecode(directory)
         request = messages.SendRequest(scope=directory, service=service, payload=payload(data, type_name))
-        self._services.call(directory, SEND, request, self.timeout)
+        deliver = self._services.call_nearest if nearest else self._services.call
+        deliver(directory, SEND, request, self.timeout)
+
+    def call_all(
+        self, directory: Path, service: str, data: Data = b"", *, type_name: str = "", timeout: float = 10.0
+    ) -> builtins.list[HostResult]:
+        """Asks each program that hosts a service in a directory, at most once. Check the `error` of each result.
+
+        Raises an error only if nothing was sent: `NotFound` if no program hosts the service.
+        """
+        directory = os.fsdecode(directory)
+        request = messages.CallRequest(
+            scope=directory, service=service, payload=payload(data, type_name), timeout_ms=int(timeout * 1000)
+        )
+        return Broadcast(self._services.find(directory), CALL, request, timeout).run()
+
+    def send_all(
+        self, directory: Path, service: str, data: Data = b"", *, type_name: str = ""
+    ) -> builtins.list[HostResult]:
+        """Sends a message without a reply to each program that hosts a service. The results are as in `call_all`."""
+        directory = os.fsdecode(directory)
+        request = messages.SendRequest(scope=directory, service=service, payload=payload(data, type_name))
+        return Broadcast(self._services.find(directory), SEND, request, self.timeout).run()
 
     def host(
         self, directory: Path, services: dict[str, Handler], *, is_hosted: Callable[[str], None] | None = None

@@ -22,6 +22,7 @@ from ._cluster import FIND, Process, unanswered
 from ._connection import Connection, Method, Stream
 from ._errors import UNDONE, Error, from_call, is_transient, make_error, was_not_sent
 from ._mailbox import CONCURRENCY, Mailbox
+from ._paths import depth, is_within, parent
 from ._router import Redirect, Redirected, Router
 from .v1 import discovery_pb2 as discovery
 from .v1 import message_pb2 as messages
@@ -78,6 +79,12 @@ def failed_delivery(cause: grpc.RpcError) -> Error:
     is_unanswered = is_transient(error) or error.reason in ("", "ACTOR_STOPPED", "INTERNAL")
     error.may_be_done = is_unanswered and error.reason not in UNDONE and not was_not_sent(error)
     return error
+
+
+def no_such_service(service: str, directory: str) -> Error:
+    return make_error(
+        f"no program hosts the service {service} in {directory}", grpc.StatusCode.NOT_FOUND, "NO_SUCH_SERVICE"
+    )
 
 
 async def awaited(answer: Awaitable[Data | None]) -> Data | None:
@@ -158,12 +165,41 @@ class Services:
                 self._hosts[key] = (process, time.monotonic() + HOST_LIFETIME)
                 return answer
         if missed:
-            raise unanswered(directory, processes, missed)
-        raise make_error(
-            f"no program hosts the service {request.service} in {directory}",
-            grpc.StatusCode.NOT_FOUND,
-            "NO_SUCH_SERVICE",
-        )
+            error = unanswered(directory, processes, missed)
+            error._is_unreachable = True
+            raise error
+        raise no_such_service(request.service, directory)
+
+    def call_nearest(self, scope: str, method: Method, request: Any, timeout: float) -> Any:
+        """Tries the directories with processes at or above a path, the closest first, until one hosts the service."""
+        failure = no_such_service(request.service, f"or above {scope}")
+        while directory := self._nearest_directory(scope):
+            request.scope = directory
+            try:
+                return self.call(directory, method, request, timeout)
+            except Error as error:
+                if error._is_unreachable:
+                    failure = error
+                elif error.reason != "NO_SUCH_SERVICE":
+                    raise
+            if directory == "/":
+                break
+            scope = parent(directory)
+        raise failure
+
+    def _nearest_directory(self, scope: str) -> str:
+        """The closest directory at or above a path that has processes; "" if there is none."""
+        request = discovery.FindRequest(scope=scope, kind=discovery.FIND_KIND_NEAREST)
+        named: list[str] = []
+
+        def send(connection: Connection, _: str, __: OperationId | None, left: float) -> None:
+            answer = connection.call(FIND)(request, timeout=left)
+            named.extend([answer.found.directory, answer.redirect.nearest_above.directory])
+            if answer.HasField("redirect"):
+                raise Redirected(Redirect.from_message(answer.redirect))
+
+        self._router.call(scope, send, self._timeout)
+        return max((name for name in named if name and is_within(scope, name)), key=depth, default="")
 
     @staticmethod
     def _is_elsewhere(process: Process, error: Error) -> bool:

@@ -84,6 +84,8 @@ class Profile:
             raise self._error(f"{self.directory / 'profile.json'} is malformed: {error!r}") from error
         #: The path of the caller; None for anonymous callers.
         self.path: str | None = description.get("path")
+        #: The domain's DNS name, for finding processes if no known one answers.
+        self.dns: str | None = description.get("dns")
         try:
             self.domain = domain_id(self.root)
         except ValueError as error:

@@ -14,6 +14,7 @@ from ._cluster import Cluster, Patience
 from ._connection import Connection
 from ._errors import Error, make_error
 from ._fork import GUARD
+from ._memory import Memory
 from ._paths import depth, is_within, parent
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -68,6 +69,14 @@ class Router:
         self.profile = profile
         #: Clusters by directory, with the time when each entry expires.
         self._clusters: dict[str, tuple[Cluster, float]] = {}
+        # An address that the caller names may lead to a restored copy of the domain.
+        self._memory: Memory | None = Memory(profile) if process is None and address is None else None
+        if self._memory:
+            # The first cluster is the home cluster, even if its addresses are silent.
+            for path in profile.processes or (["/"] if profile.dns else []):
+                self._permanent(parent(path))
+            for member in self._memory.starting_points:
+                self._permanent(parent(member.path)).learn(member.path, [member.address])
         if process is None and address is not None:
             process = next(iter(profile.processes), None)
         if process is not None:
@@ -89,7 +98,7 @@ class Router:
 
     def _permanent(self, directory: str) -> Cluster:
         if directory not in self._clusters:
-            self._clusters[directory] = (Cluster(self.profile, directory), float("inf"))
+            self._clusters[directory] = (Cluster(self.profile, directory, self._memory), float("inf"))
         return self._clusters[directory][0]
 
     def close(self) -> None:
@@ -199,6 +208,8 @@ class Router:
                 if error._is_unreachable:
                     # Other processes may know by now which cluster serves the path.
                     unreachable[cluster.directory] = error
+                    if self.profile.dns and path and "/" not in self._clusters:
+                        self.learn(Redirect("/", [], LIFETIME_MAX))  # DNS will name a process.
                     cluster = self.cluster(common or path, unreachable)
                     if cluster.directory in unreachable:
                         raise error._about(original)

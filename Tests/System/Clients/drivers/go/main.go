@@ -34,8 +34,9 @@ type request struct {
 	Paths                                            []string
 	Timeout                                          float64
 	At                                               int64
-	Permanent, Shared, Wait                          bool
-	IfUnchanged                                      bool `json:"if_unchanged"`
+	Permanent, Shared, Wait, Nearest                 bool
+	IfUnchanged                                      bool   `json:"if_unchanged"`
+	DNSServer                                        string `json:"dns_server"`
 
 	resumed chan struct{}
 }
@@ -85,10 +86,14 @@ func (r *request) finish(value any, err error) {
 func (r *request) perform() (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	call, send := client.Call, client.Send
+	if r.Nearest {
+		call, send = client.CallNearest, client.SendNearest
+	}
 	switch r.Op {
 	case "connect":
 		client.Profile, timeout = r.Profile, time.Duration(r.Timeout*float64(time.Second))
-		return nil, nil
+		return nil, os.Setenv("BLOCKTREE_DNS_SERVERS", r.DNSServer)
 	case "stat":
 		info, err := client.Stat(ctx, r.Path)
 		if err != nil {
@@ -130,12 +135,28 @@ func (r *request) perform() (any, error) {
 	case "host":
 		return nil, client.Serve(context.Background(), r.Path, r.Service, r.handle)
 	case "call":
-		answer, err := client.Call(ctx, r.Path, r.Service, []byte(r.Text))
+		answer, err := call(ctx, r.Path, r.Service, []byte(r.Text))
 		return string(answer), err
 	case "send":
-		return nil, client.Send(ctx, r.Path, r.Service, []byte(r.Text))
+		return nil, send(ctx, r.Path, r.Service, []byte(r.Text))
+	case "call_all":
+		return describe(client.CallAll(ctx, r.Path, r.Service, []byte(r.Text)))
+	case "send_all":
+		return describe(client.SendAll(ctx, r.Path, r.Service, []byte(r.Text)))
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func describe(results []blocktree.HostResult, err error) (any, error) {
+	var rows [][]string
+	for _, host := range results {
+		outcome := string(host.Data)
+		if failure := (&blocktree.Error{}); errors.As(host.Err, &failure) {
+			outcome = failure.Reason
+		}
+		rows = append(rows, []string{host.Process, outcome})
+	}
+	return rows, err
 }
 
 func (r *request) editor() *blocktree.Editor {
