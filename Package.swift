@@ -188,9 +188,9 @@ package.targets += folder(
     program(
       "btrpc",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "SectorStore",
-        "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf,
-        .nioPosix, .protobuf,
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "ProtobufJSON",
+        "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore,
+        .grpcProtobuf, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -260,6 +260,8 @@ package.targets += folder(
     module("FUSE", [.nioCore, .nioPosix]),
     // Mounts directories of a domain as folders.
     module("Mount", ["BlocktreeClient", "FUSE", "Support", "Trust", .crypto], settings: directing),
+    // JSON for protobuf messages whose types are known only at run time.
+    module("ProtobufJSON", [.protobuf], settings: directing),
     // Copies, moves, removes and walks trees of files.
     module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Trust"], settings: directing),
     // A page in the browser, and WebDAV.
@@ -311,6 +313,7 @@ package.targets += folder(
         "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
         "btnode", "btrpc", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
+    tests("ProtobufJSONTests", ["ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
     tests("RaftTests", ["Raft"]),
     tests(
       "RelayTests",
