@@ -39,12 +39,6 @@ package struct RPCMethod: Sendable {
         answered: { try await answered($0.jsonString()) })
     }
   }
-
-  /// The call in the syntax of a schema file.
-  package var signature: String {
-    "\(self.fullName) (\(self.takesStream ? "stream " : "")\(self.requestType)) returns "
-      + "(\(self.answersStream ? "stream " : "")\(self.responseType))"
-  }
 }
 
 /// All calls of the schema, and the standard gRPC calls of every node.
@@ -62,6 +56,7 @@ package enum RPCTable {
   private typealias Sectors = Blocktree_V1_SectorService.Method
   private typealias Discovery = Blocktree_V1_DiscoveryService.Method
   private typealias Relay = Blocktree_V1_RelayService.Method
+  private typealias Exposure = Blocktree_V1_ExposureService.Method
   private typealias Links = Blocktree_V1_LinkService.Method
   private typealias Cluster = Blocktree_V1_ClusterService.Method
   private typealias Members = Blocktree_V1_MemberService.Method
@@ -148,6 +143,10 @@ package enum RPCTable {
     RPCMethod(Relay.Session.descriptor, Relay.Session.Input.self, Relay.Session.Output.self),
     RPCMethod(Relay.WatchActors.descriptor, Relay.WatchActors.Input.self, Relay.WatchActors.Output.self),
     RPCMethod(Relay.Attach.descriptor, Relay.Attach.Input.self, Relay.Attach.Output.self),
+    RPCMethod(Relay.ListHosts.descriptor, Relay.ListHosts.Input.self, Relay.ListHosts.Output.self),
+    RPCMethod(Relay.Forward.descriptor, Relay.Forward.Input.self, Relay.Forward.Output.self),
+    RPCMethod(Exposure.Expose.descriptor, Exposure.Expose.Input.self, Exposure.Expose.Output.self),
+    RPCMethod(Exposure.CheckExposed.descriptor, Exposure.CheckExposed.Input.self, Exposure.CheckExposed.Output.self),
   ]
 
   private static let links: [RPCMethod] = [

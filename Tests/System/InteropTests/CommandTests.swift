@@ -396,6 +396,11 @@ struct CommandTests {
       """)
   }
 
+  @Test("btrpc lists, describes and calls the methods of an exposed server, with JSON in and out")
+  func exposedCalls() async throws {
+    try await self.shell("'\(Installed.python)' '\(Installed.clients)/python/json_calls.py'")
+  }
+
   // MARK: Failures
 
   @Test("btrpc fails with status 1 and one line on standard error that says what to do")

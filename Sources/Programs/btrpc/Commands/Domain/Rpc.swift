@@ -8,7 +8,7 @@ internal import BlocktreeClient
 struct Rpc: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "rpc",
-    abstract: "Make any call of the schema, with requests and answers in JSON.",
+    abstract: "Make any call of the schema or of an exposed service, in JSON.",
     discussion: """
       Messages are in protobuf's JSON: bytes are base64, 64-bit numbers may be strings. For a call that takes a \
       stream, standard input has one message per line. Answers are printed one per line.
@@ -18,9 +18,13 @@ struct Rpc: ClientCommand {
         btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
         btrpc rpc grpc.health.v1.Health/Check
         btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
+        btrpc rpc --scope /site --service stock --describe shop.Stock/Get
+        btrpc rpc --scope /site --service stock shop.Stock/Get '{"id": 7}'
       """)
 
   @OptionGroup var options: GlobalOptions
+
+  @OptionGroup(title: "Exposed services") var exposed: ExposedCallOptions
 
   @Flag(help: "List all calls.")
   var list = false
@@ -34,6 +38,10 @@ struct Rpc: ClientCommand {
   var request: String = "{}"
 
   func validate() throws {
+    if self.exposed.service != nil || self.exposed.scope != nil || self.exposed.describe != nil {
+      if [self.list, self.method != nil, self.exposed.describe != nil].count(where: { $0 }) == 1 { return }
+      throw ValidationError("Name a call, or use either --list or --describe.")
+    }
     if self.list { return }
     guard let method else { throw ValidationError("Name a call, or use --list.") }
     guard RPCTable.method(method) != nil else {
@@ -41,28 +49,41 @@ struct Rpc: ClientCommand {
     }
   }
 
-  private struct Method: Encodable {
+  struct Method: Encodable {
     var name: String
     var request: String
     var response: String
     var takesStream: Bool
     var answersStream: Bool
+
+    /// The call in the syntax of a schema file.
+    var signature: String {
+      "\(self.name) (\(self.takesStream ? "stream " : "")\(self.request)) returns "
+        + "(\(self.answersStream ? "stream " : "")\(self.response))"
+    }
   }
 
   func run() async throws {
-    guard self.list else { return try await self.connectAndRun() }
-    if self.options.json {
-      return try JSONOutput.print(
-        RPCTable.methods.map {
-          Method(
-            name: $0.fullName, request: $0.requestType, response: $0.responseType, takesStream: $0.takesStream,
-            answersStream: $0.answersStream)
-        })
-    }
-    for method in RPCTable.methods { try CommandOutput.printLine(method.signature) }
+    guard self.list, self.exposed.service == nil else { return try await self.connectAndRun() }
+    try self.print(
+      RPCTable.methods.map {
+        Method(
+          name: $0.fullName, request: $0.requestType, response: $0.responseType, takesStream: $0.takesStream,
+          answersStream: $0.answersStream)
+      })
+  }
+
+  func print(_ methods: [Method]) throws {
+    if self.options.json { return try JSONOutput.print(methods) }
+    for method in methods { try CommandOutput.printLine(method.signature) }
   }
 
   func run(_ client: Client) async throws {
+    if let service = self.exposed.service, let scope = self.exposed.scope?.text {
+      return try await withErrorPath(scope) {
+        try await ExposedRpc(command: self).run(client, service: service, scope: scope)
+      }
+    }
     guard let name = self.method, let method = RPCTable.method(name) else { return }
     let requests = JSONRequestReader(LocalNameEncoding.decodeArgument(self.request), isStream: method.takesStream)
     try await withErrorPath(name) {
@@ -75,9 +96,9 @@ struct Rpc: ClientCommand {
 }
 
 /// The requests of one call, as JSON: the argument, all of standard input, or its lines.
-private actor JSONRequestReader {
+actor JSONRequestReader {
   private let isStream: Bool
-  private let readsInput: Bool
+  let readsInput: Bool
   private var argument: String?
   private var buffer: [UInt8] = []
   private var isInputAtEnd = false
@@ -107,10 +128,24 @@ private actor JSONRequestReader {
         defer { self.buffer = [] }
         return self.buffer.contains { $0 > 0x20 } ? String(decoding: self.buffer, as: UTF8.self) : nil
       }
-      let bytes = try await LocalFile.onThread { try LocalFile.read(0, count: 64 << 10) }
+      let bytes = try await Self.readInput()
       self.buffer.append(contentsOf: bytes)
       self.isInputAtEnd = bytes.isEmpty
       guard self.buffer.count <= Self.byteCountMax else { throw CommandFailure("a request is larger than 16 MiB") }
     }
+  }
+
+  /// Abandons the read on cancellation, so that a call that has ended does not wait for more input.
+  private static func readInput() async throws -> [UInt8] {
+    let (results, continuation) = AsyncThrowingStream.makeStream(of: [UInt8].self)
+    Task {
+      do {
+        continuation.yield(try await LocalFile.onThread { Array(try LocalFile.read(0, count: 64 << 10)) })
+      } catch {
+        continuation.finish(throwing: error)
+      }
+    }
+    for try await bytes in results { return bytes }
+    throw CancellationError()
   }
 }
