@@ -246,12 +246,13 @@ class ScriptedProcess(FilesystemServiceServicer):
 
         class Profile:
             is_anonymous = False
+            dns = None
             processes = {"/process": [f"127.0.0.1:{port}"]}
 
             def channel(self, path, address):
                 return grpc.insecure_channel(address)
 
-        router = Router(Profile())
+        router = Router(Profile(), "/process")
         try:
             files = FilesystemServiceStub(FollowingChannel(router, 300))
             files.MakeDirectory(fs.MakeDirectoryRequest(path="/d", operation=operation))

@@ -209,7 +209,7 @@ class Cluster:
         while True:
             process = next((process for process in self.preferring(first) if process not in asked), None)
             if process is None:
-                if error is None or was_not_sent(error):
+                if error is None or (error.code is grpc.StatusCode.UNAVAILABLE and not error.reason):
                     self._look_up(patience.left)
                     if not asked.issuperset(self._processes):
                         continue
