@@ -46,6 +46,12 @@ struct StoredNodeState: Codable, Hashable, Sendable {
   struct AddressPair: Codable, Hashable, Sendable {
     var listen: String
     var advertise: [String]
+
+    /// Differ from the names of the settings, so that scripts that search or edit the file do not match them.
+    private enum CodingKeys: String, CodingKey {
+      case listen = "socket"
+      case advertise = "published"
+    }
   }
 
   var version = StoredNodeState.currentVersion
