@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 )
 
 const (
@@ -44,6 +45,9 @@ type result struct {
 
 func main() {
 	address := flag.String("address", "", "host:port of the process that answers")
+	plainAddress := flag.String("plain-address", "", "host:port at which to serve without TLS, too")
+	scope := flag.String("scope", "", "of an exposed server")
+	service := flag.String("service", "", "the name of an exposed server")
 	operation := flag.String("operation", "serve", "serve; call, small; and of a btnode: health, stat, read, download")
 	name := flag.String("name", "", "of the process in TLS, where that is not its address")
 	path := flag.String("path", "", "of a file")
@@ -57,8 +61,12 @@ func main() {
 	security, err := security(*authority, *certificate, *key, *name)
 	check(err)
 	if *operation == "serve" {
-		check(serve(*address, security))
-		return
+		serve(*address, grpc.Creds(security))
+		if *plainAddress != "" {
+			serve(*plainAddress)
+		}
+		fmt.Println("ready")
+		select {}
 	}
 	// Paths are short enough for a length of one byte.
 	question := append([]byte{10, byte(len(*path))}, *path...)
@@ -72,11 +80,16 @@ func main() {
 	if load.method == "" {
 		check(fmt.Errorf("there is no operation %q", *operation))
 	}
+	load.ctx = context.Background()
+	if *service != "" {
+		load.ctx = metadata.AppendToOutgoingContext(load.ctx, "blocktree-scope", *scope, "blocktree-service", *service)
+	}
 	check(run(*address, security, load, *inFlight, time.Duration(*milliseconds)*time.Millisecond, *operation == "download"))
 }
 
 // A kind of call. Messages are bytes, so that decoding them takes the same for all.
 type load struct {
+	ctx      context.Context
 	method   string
 	question []byte
 	isStream bool
@@ -88,10 +101,10 @@ type load struct {
 func (l load) call(connection *grpc.ClientConn) (int, error) {
 	var answer []byte
 	if !l.isStream {
-		err := connection.Invoke(context.Background(), l.method, &l.question, &answer)
+		err := connection.Invoke(l.ctx, l.method, &l.question, &answer)
 		return len(answer), err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	stream, err := connection.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, l.method)
 	if err == nil {
@@ -124,8 +137,8 @@ func (plain) Unmarshal(data []byte, value interface{}) error {
 func (plain) Name() string   { return "proto" }
 func (plain) String() string { return "proto" }
 
-// Answers until the process is killed. Prints "ready" when it does.
-func serve(address string, security credentials.TransportCredentials) error {
+// Starts a server, which answers until the process is killed.
+func serve(address string, options ...grpc.ServerOption) {
 	answering := func(answer []byte) func(
 		interface{}, context.Context, func(interface{}) error, grpc.UnaryServerInterceptor) (interface{}, error) {
 		return func(_ interface{}, _ context.Context, decode func(interface{}) error, _ grpc.UnaryServerInterceptor) (
@@ -137,7 +150,7 @@ func serve(address string, security credentials.TransportCredentials) error {
 			return &answer, nil
 		}
 	}
-	server := grpc.NewServer(grpc.Creds(security), grpc.CustomCodec(plain{}))
+	server := grpc.NewServer(append(options, grpc.CustomCodec(plain{}))...)
 	server.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "bench.Blocks",
 		HandlerType: (*interface{})(nil),
@@ -147,11 +160,8 @@ func serve(address string, security credentials.TransportCredentials) error {
 		},
 	}, nil)
 	listener, err := net.Listen("tcp", address)
-	if err != nil {
-		return err
-	}
-	fmt.Println("ready")
-	return server.Serve(listener)
+	check(err)
+	go func() { check(server.Serve(listener)) }()
 }
 
 func run(

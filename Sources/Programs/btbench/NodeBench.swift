@@ -21,7 +21,7 @@ struct NodeBench: Bench {
         SystemComparison("start of btrpc", CommandStartBench.figureName),
         SystemComparison("one process: large file, written", "transfer.write"),
         SystemComparison("one process: large file, read", "transfer.read", beside: files),
-      ]
+      ] + ExposedCallLoads.comparisons
   }
 
   /// - Parameters:
@@ -99,6 +99,10 @@ struct NodeBench: Bench {
       case .clients:
         try await site.withSmallFile { try await loads.measureSmallCalls(file: $0, &figures) }
         try await site.withLargeFile { try await loads.measureDownload(file: $0, &figures) }
+      case .exposed:
+        try await ExposedCallLoads(
+          clients: loads, btrpcPath: self.setup.btrpcPath, directory: "\(self.setup.workDirectory)/exposed"
+        ).measure(&figures)
       case .busy:
         try await site.withSmallFile { file in
           try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: "\(self.setup.workDirectory)/busy.log") {
@@ -129,7 +133,7 @@ struct NodeBench: Bench {
     case .start:
       try await CommandStartBench(btrpcPath: self.setup.btrpcPath, log: "\(self.setup.workDirectory)/start.log")
         .measure(&figures)
-    case .clients, .busy, .commits, .reads, .stat, .transfer, .files: break
+    case .clients, .exposed, .busy, .commits, .reads, .stat, .transfer, .files: break
     }
   }
 }

@@ -16,6 +16,8 @@ enum NodeBenchPhase: String, BenchPart {
   case start
   /// Calls from a Go client to the node.
   case clients
+  /// Calls to a server behind `btrpc expose`, and behind nginx.
+  case exposed
   /// The small calls of `grpc` and `clients`, while other programs compute on all cores.
   case busy
   /// Commits of single sectors.
@@ -33,7 +35,7 @@ enum NodeBenchPhase: String, BenchPart {
   var usesNode: Bool {
     switch self {
     case .disk, .crypto, .tls, .grpc, .start: false
-    case .clients, .busy, .commits, .reads, .stat, .transfer, .files: true
+    case .clients, .exposed, .busy, .commits, .reads, .stat, .transfer, .files: true
     }
   }
 }

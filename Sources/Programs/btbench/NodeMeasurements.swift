@@ -21,7 +21,7 @@ struct NodeMeasurements: Sendable {
 
   func measure(_ phase: NodeBenchPhase, _ figures: inout Figures) async throws {
     switch phase {
-    case .disk, .crypto, .tls, .grpc, .start, .clients, .busy: break
+    case .disk, .crypto, .tls, .grpc, .start, .clients, .exposed, .busy: break
     case .commits:
       try await self.withSectorLoads { try await $0.measureCommitRates(&figures) }
     case .reads:

@@ -20,7 +20,7 @@ struct GoGRPCClientLoads: Sendable {
   ///   - file: a file of 4 KiB.
   ///   - suffix: added to the figures' names.
   func measureSmallCalls(file: String, suffix: String = "", _ figures: inout Figures) async throws {
-    let load = try self.makeLoadGenerator(file)
+    let load = try self.makeLoadGenerator(["-path", file])
     let inFlight = Self.smallCallsInFlight
     for operation in ["health", "stat"] {
       let rate = try await load.measureRate(operation, inFlight: inFlight, self.scale)
@@ -32,11 +32,11 @@ struct GoGRPCClientLoads: Sendable {
   }
 
   func measureDownload(file: String, _ figures: inout Figures) async throws {
-    let rate = try await self.makeLoadGenerator(file).measureRate("download", inFlight: 1, self.scale)
+    let rate = try await self.makeLoadGenerator(["-path", file]).measureRate("download", inFlight: 1, self.scale)
     figures.add("go.download", rate / 1e6, "MB/s")
   }
 
-  private func makeLoadGenerator(_ filePath: String) throws -> LoadGeneratorProgram {
+  func makeLoadGenerator(_ arguments: [String]) throws -> LoadGeneratorProgram {
     let profile = self.node.ownerProfile
     guard let point = profile.startingPoints.first, let process = point.path else {
       throw BenchFailure("the profile has no address")
@@ -47,7 +47,7 @@ struct GoGRPCClientLoads: Sendable {
       executable: try files.requireProgram("grpcload", from: "scripts/install-grpc"),
       arguments: [
         "-address", "\(point.address)", "-ca", "\(keys)/root.pem", "-certificate", "\(keys)/credential.pem", "-key",
-        "\(keys)/key.pem", "-name", DomainPath(domain: profile.root.domain, path: process).dnsName, "-path", filePath,
-      ], log: "\(self.logPathPrefix).log")
+        "\(keys)/key.pem", "-name", DomainPath(domain: profile.root.domain, path: process).dnsName,
+      ] + arguments, log: "\(self.logPathPrefix).log")
   }
 }

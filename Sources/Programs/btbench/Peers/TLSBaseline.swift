@@ -26,13 +26,9 @@ struct TLSBaseline: Sendable {
         "\(self.directory)/certificate.pem",
       ], log: self.log)
     let port = try await FreePort.find()
-    try self.configuration(port: port).write(
-      toFile: "\(self.directory)/nginx.conf", atomically: true, encoding: .utf8)
-    let server = try ExternalProgram.start(
-      "nginx", ["-c", "\(self.directory)/nginx.conf", "-p", self.directory, "-e", "\(self.directory)/error.log"],
-      log: self.log)
+    let server = try await Nginx.start(in: self.directory, workerCount: 2, http: self.configuration(port: port))
     defer { server.signal(SIGTERM) }
-    // Waits for the server, and loads the file into the page cache.
+    // Loads the file into the page cache.
     _ = try await self.downloadRate(port, suite: Self.cipherSuites[0].suite)
     for (name, suite) in Self.cipherSuites {
       figures.add(name, try await self.downloadRate(port, suite: suite) / 1e6, "MB/s")
@@ -52,7 +48,7 @@ struct TLSBaseline: Sendable {
     let lines = try await ExternalProgram.run(
       "curl",
       [
-        "--silent", "--show-error", "--fail", "--retry", "10", "--retry-delay", "1", "--retry-connrefused", "--cacert",
+        "--silent", "--show-error", "--fail", "--cacert",
         "\(self.directory)/certificate.pem", "--tls13-ciphers", suite, "--output", "/dev/null", "--write-out",
         "%{speed_download}\\n", "https://127.0.0.1:\(port)/file",
       ], log: self.log)
@@ -70,31 +66,19 @@ struct TLSBaseline: Sendable {
   }
 
   private func configuration(port: Int) -> String {
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-      .map { "  \($0)_temp_path \(self.directory)/\($0);" }.joined(separator: "\n")
-    return """
-      worker_processes 2;
-      daemon off;
-      pid \(self.directory)/nginx.pid;
-      error_log \(self.directory)/error.log;
-      \(getuid() == 0 ? "user root;" : "")
-      events { worker_connections 64; }
-      http {
-        access_log off;
-        sendfile off;
-        output_buffers 2 128k;
-      \(temporary)
-        server {
-          listen 127.0.0.1:\(port) ssl;
-          ssl_protocols TLSv1.3;
-          ssl_conf_command Ciphersuites TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384;
-          ssl_certificate \(self.directory)/certificate.pem;
-          ssl_certificate_key \(self.directory)/key.pem;
-          ssl_buffer_size 16k;
-          root \(self.directory)/www;
-        }
-      }
-      """
+    """
+    sendfile off;
+    output_buffers 2 128k;
+    server {
+      listen 127.0.0.1:\(port) ssl;
+      ssl_protocols TLSv1.3;
+      ssl_conf_command Ciphersuites TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384;
+      ssl_certificate \(self.directory)/certificate.pem;
+      ssl_certificate_key \(self.directory)/key.pem;
+      ssl_buffer_size 16k;
+      root \(self.directory)/www;
+    }
+    """
   }
 }
 
