@@ -10,7 +10,7 @@ package struct HostedServiceSearch: Sendable {
 
   /// Programs come and go at any time, so every answer is as short-lived as an empty one.
   private static let lifetime: Duration = AnswerLifetime.negative
-  /// Concurrent searches. Fewer than the streams of a connection, which they share with the process's other calls.
+  /// Concurrent searches. Fewer than the streams of a connection, which they share with other lists of hosts.
   private static let searchesMax: Int = 192
 
   private let cluster: any OwnCluster

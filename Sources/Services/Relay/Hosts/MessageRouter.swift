@@ -20,6 +20,7 @@ package final class MessageRouter: Sendable {
 
   /// Short, because messages to a member that has stopped answering cannot be sent elsewhere.
   private static let routeLifetime: Duration = .seconds(1)
+  private static let searchTimeoutMin: Duration = .milliseconds(250)
 
   let directory: HostDirectory
   let scope: any MessageScope
@@ -74,7 +75,8 @@ package final class MessageRouter: Sendable {
     var untried = members
     var failure = MessageError.noSuchService
     // Leave the caller time to try other processes.
-    let timeout = min(MessageLimits.peerTimeout, (message.timeout ?? MessageLimits.timeoutMax) / 2)
+    let timeout = min(
+      MessageLimits.peerTimeout, max(Self.searchTimeoutMin, (message.timeout ?? MessageLimits.timeoutMax) / 2))
     while let member = try await self.locate(service, among: untried, within: timeout) {
       do {
         return try await self.send(message, to: member, until: deadline)
@@ -137,7 +139,8 @@ extension MessageError {
     case "MAILBOX_FULL": self = .mailboxFull
     case "MESSAGE_REFUSED": self = .refused(status.metadata["refusal"] ?? "")
     // The member refuses this process, not the sender.
-    case "PERMISSION_DENIED", StatusDetails.notBegunReason: self = .unreachable(member)
+    case "PERMISSION_DENIED", "NOT_SERVING", "PARENT_UNREACHABLE", StatusDetails.notBegunReason:
+      self = .unreachable(member)
     case _ where status.code == .unimplemented: self = .unreachable(member)
     default: self = status.code == .deadlineExceeded ? .expired : .stopped
     }

@@ -30,7 +30,8 @@ package protocol RelayPeers: Sendable {
 package final class PooledRelayPeers: RelayPeers {
   private struct Lane: Hashable {
     let process: TreePath
-    /// 0 for the connection that the whole process shares.
+    /// 1 for lists, and more for messages. Never 0, which the process's own calls use: callers decide how many of these
+    /// calls are cancelled, and too many close a connection.
     var number: Int
   }
 
@@ -50,7 +51,7 @@ package final class PooledRelayPeers: RelayPeers {
   package func listHosts(
     _ request: Blocktree_V1_ListHostsRequest, at process: KnownProcess
   ) async throws -> Blocktree_V1_ListHostsResponse {
-    let connection = try await self.connection(Lane(process: process.path, number: 0), at: process.addresses)
+    let connection = try await self.connection(Lane(process: process.path, number: 1), at: process.addresses)
     return try await Blocktree_V1_RelayService.Client(wrapping: connection.client).listHosts(request)
   }
 
@@ -58,7 +59,7 @@ package final class PooledRelayPeers: RelayPeers {
     to process: KnownProcess, _ request: @Sendable () throws -> Blocktree_V1_ForwardRequest
   ) async throws -> Blocktree_V1_ForwardResponse {
     let lane = self.messageCounts.withLock { counts in
-      var lane = Lane(process: process.path, number: 1)
+      var lane = Lane(process: process.path, number: 2)
       while counts[lane, default: 0] >= Self.messagesPerLaneMax { lane.number += 1 }
       counts[lane, default: 0] += 1
       return lane
