@@ -116,7 +116,13 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     guard isFirst else { return try await self.forward(call, from: sender) }
     do { return try await self.forwardOfferingRelay(call, signer) } catch let error as LinkError where mayRelayOnward {
       switch error {
-      case .notConnected, .notMade: return try await self.relayOnward(to: target, for: signer, needsListener: false)
+      case .notConnected, .notMade:
+        do { return try await self.relayOnward(to: target, for: signer, needsListener: false) } catch LinkError
+          .notConnected
+        {
+          // The first error may name a cause.
+          throw error
+        }
       default: throw error
       }
     }
