@@ -42,6 +42,8 @@ struct ProxyTests {
       expectEqual(
         StatusDetails(try await connection.failure("Echo", [], ["blocktree-scope": "/"])).reason, "NOT_EXPOSED")
       expectEqual(StatusDetails(try await connection.failure("Crash")).reason, "EXPOSED_CALL_BROKEN")
+      let joined: Metadata = ["a-bin": .string(String(repeating: "AA,", count: 1_000))]
+      expectEqual(StatusDetails(try await connection.failure("Echo", [], joined)).reason, "MESSAGE_TOO_LARGE")
       try await connection.pass("Echo")
       expectEqual(fixture.begun.value, 5)
     }

@@ -59,18 +59,28 @@ extension Client {
   /// - Throws: ``BlocktreeError``; `CancellationError`.
   package func exposedServer(_ service: String, scope: String) async throws -> ExposedServer {
     let name = try ExposedName(service, in: scope, self)
-    var failures: [BlocktreeError] = []
-    for process in LocalProcesses.localFirst(try await name.processes().shuffled()) {
-      do {
-        let connection = try await name.connection(to: process)
-        try await name.check(at: connection)
-        return ExposedServer(connection: connection, target: ProxyTarget.metadata(scope: name.scope, service: service))
-      } catch {
-        failures.append(try BlocktreeError(thrown: error))
+    let processes = LocalProcesses.localFirst(try await name.processes().shuffled())
+    return try await withThrowingTaskGroup(of: NodeConnection.self) { group in
+      defer { group.cancelAll() }
+      for (index, process) in processes.enumerated() {
+        group.addTask {
+          // Do not wait long for a process that hangs.
+          try await Task.sleep(for: .milliseconds(200 * index))
+          let connection = try await name.connection(to: process)
+          try await name.check(at: connection)
+          return connection
+        }
       }
+      let target = ProxyTarget.metadata(scope: name.scope, service: service)
+      var failures: [BlocktreeError] = []
+      while let result = await group.nextResult() {
+        do { return ExposedServer(connection: try result.get(), target: target) } catch {
+          failures.append(try BlocktreeError(thrown: error))
+        }
+      }
+      // Prefer the answer of a process that could judge the call.
+      let answers = failures.filter { $0.reason != .peerUnreachable && $0.code != .unimplemented }
+      throw answers.first ?? failures.first ?? name.noProcesses
     }
-    // Prefer the answer of a process that could judge the call.
-    let answers = failures.filter { $0.reason != .peerUnreachable && $0.code != .unimplemented }
-    throw answers.first ?? failures.first ?? name.noProcesses
   }
 }

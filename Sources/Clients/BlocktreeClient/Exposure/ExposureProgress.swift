@@ -25,13 +25,14 @@ struct ExposureProgress {
   /// Records a change. Ignores processes that were removed.
   ///
   /// - Parameter state: nil to remove the process.
-  /// - Throws: a refusal that waiting cannot solve. One process alone does not decide this: it may be lagging.
+  /// - Throws: a refusal that waiting cannot solve. Once ready, most processes must agree, because one may be lagging.
   mutating func set(_ state: LinkState?, at process: String) throws(BlocktreeError) -> [ServerExposure.Event] {
     guard let former = self.links[process] else { return [] }
     self.links[process] = state
     if self.hasFailedEverywhere {
       let failures = self.failures
-      if let refusal = failures.first(where: \.isLastingRefusal) { throw refusal }
+      let refusals = failures.filter(\.isLastingRefusal)
+      if let refusal = refusals.first, !self.isReady || 2 * refusals.count > failures.count { throw refusal }
       if !self.isReady, let first = failures.first, failures.allSatisfy({ $0.code == .unimplemented }) { throw first }
     }
     var events: [ServerExposure.Event] = []

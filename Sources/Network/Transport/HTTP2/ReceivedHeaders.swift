@@ -30,7 +30,7 @@ struct ReceivedHeaders {
   private(set) var unparsed: OutgoingHeaders = OutgoingHeaders()
 
   /// The size that HTTP/2 counts for each field in addition to its name and value (RFC 9113, 6.5.2).
-  private static let fieldOverheadByteCount = 32
+  static let fieldOverheadByteCount = 32
 
   /// - Parameter byteCountMax: the limit for all fields together. Fields beyond it are counted, but dropped.
   mutating func add(

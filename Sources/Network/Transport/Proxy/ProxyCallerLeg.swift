@@ -39,9 +39,12 @@ final class ProxyCallerLeg: ProxyLeg, @unchecked Sendable {
   /// Passes the request of a caller on.
   func forward(along route: ProxyRoute) {
     let timeout = self.deadline.map { Duration($0.time - self.eventLoop.now) }
-    self.forward(
-      ProxyHeaders.request(self.stream.head, from: route.caller, timeout: timeout), to: route.upstream,
-      holding: route.reservation)
+    do throws(MessageRefusal) {
+      let head = try ProxyHeaders.request(self.stream.head, from: route.caller, timeout: timeout)
+      self.forward(head, to: route.upstream, holding: route.reservation)
+    } catch {
+      self.fail(CallStatus(error))
+    }
   }
 
   func forward(

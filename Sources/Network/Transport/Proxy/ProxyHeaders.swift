@@ -9,7 +9,11 @@ enum ProxyHeaders {
   /// The fields of a caller's request as its server gets them.
   ///
   /// - Parameter timeout: the time until the caller's deadline.
-  static func request(_ head: ReceivedHeaders, from caller: TreePath, timeout: Duration?) -> OutgoingHeaders {
+  static func request(
+    _ head: ReceivedHeaders, from caller: TreePath, timeout: Duration?
+  ) throws(MessageRefusal) -> OutgoingHeaders {
+    let limit = TransportLimits.maxHeaderListByteCount
+    var byteCount = head.byteCount
     var fields = OutgoingHeaders()
     fields.reserveCapacity()
     fields.add(":method", "POST")
@@ -29,6 +33,8 @@ enum ProxyHeaders {
       // Commas may join binary values. Drop malformed ones: some servers close the shared connection for them.
       for part in text.utf8.split(separator: UInt8(ascii: ",")) {
         guard let bytes = ReceivedHeaders.bytes(base64: part.drop { $0 == UInt8(ascii: " ") }) else { continue }
+        byteCount += key.utf8.count + ReceivedHeaders.fieldOverheadByteCount
+        guard byteCount <= limit else { throw .fieldsTooLarge(byteCount: byteCount, limit: limit) }
         fields.add(key, Metadata.Value.binary(bytes).encoded())
       }
     }
