@@ -285,11 +285,13 @@ check-format: ## Checks the format of all Swift code.
 	swift format lint --strict --parallel --recursive $(FORMATTED)
 
 .PHONY: check-go
-check-go: ## Checks the format of all Go code, and the Go client with go vet.
-	@scripts/install-packages $(GO_PACKAGES)
+check-go: ## Checks the format of all Go code, and the Go client and programs with go vet.
+	@scripts/install-packages $(GO_PACKAGES) protobuf-compiler
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
 		[ -z "$$unformatted" ] || { echo "Run \`make format\`: $$unformatted" >&2; exit 1; }
 	scripts/go vet example.org/blocktree example.org/blocktree/examples/letter example.org/blocktree/examples/shout
+	Tests/System/Shop/generate
+	scripts/go vet ./Tests/System/Shop ./Tests/System/Clients/drivers/go ./scripts/grpcload
 
 .PHONY: check-imports
 check-imports: ## Checks that modules import only what scripts/imports.txt allows them.

@@ -10,7 +10,7 @@ struct ClientScenarioTests {
   @Test("the clients for Swift, Python and Go pass all scenarios")
   func table() async throws {
     func path(_ name: String) -> String { Built.package.appending(path: name).path() }
-    let python = ProcessInfo.processInfo.environment["BLOCKTREE_PYTHON"] ?? path(".build/python/bin/python")
+    let python = Installed.python
     let go = path(".build/go/go-driver")
     try await Program.succeed(path("scripts/go"), ["build", "-o", go, path("Tests/System/Clients/drivers/go/main.go")])
     let drivers = [

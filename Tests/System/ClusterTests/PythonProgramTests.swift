@@ -9,13 +9,9 @@ import Testing
 /// Tests the package for Python, as `scripts/install-python` installs it from its wheel.
 @Suite("Programs in Python", .timeLimit(.minutes(15)), .timed)
 struct PythonProgramTests {
-  private static let python =
-    ProcessInfo.processInfo.environment["BLOCKTREE_PYTHON"]
-    ?? Built.package.appending(path: ".build/python/bin/python").path()
-
   private static func start(_ arguments: [String], _ environment: [String: String] = [:]) throws -> Program {
     let settings = ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
-    return try Program(Self.python, arguments, environment: settings.merging(environment) { _, own in own })
+    return try Program(Installed.python, arguments, environment: settings.merging(environment) { _, own in own })
   }
 
   /// Makes a loop over `range` print a line after its first round, and wait for the end of the input before its last.
