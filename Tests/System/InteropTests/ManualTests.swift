@@ -49,7 +49,7 @@ private struct ManualStep {
     return parts.count > 1 ? parts[parts.count - 1] : "0"
   }
 
-  /// The commands in `console` blocks, after those of the page that this page says to start from. A `python` block that
+  /// The commands in `console` blocks, after those of the page that this page says to start from. A block that
   /// begins with the name of a file creates that file.
   static func all(of page: URL) throws -> [ManualStep] {
     var steps: [ManualStep] = []
@@ -62,7 +62,7 @@ private struct ManualStep {
         if isProgram, let last = steps.indices.last { steps[last].command += "\nEND" }
         isInside = line == "```console"
         isProgram = false
-      } else if let name = line.firstMatch(of: /^# (\w+\.py)$/)?.1 {
+      } else if let name = line.firstMatch(of: /^(?:#|\/\/) (\w+\.(?:py|proto))$/)?.1 {
         isProgram = true
         steps.append(ManualStep(command: "cat > \(name) <<'END'"))
       } else if isProgram, let last = steps.indices.last {
@@ -144,10 +144,11 @@ private struct ManualShell {
     for (link, place) in links {
       try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path())
     }
+    let grpcurl = Installed.page(".build/conda/grpcurl/bin").path()
     self.bash = try Program(
       "bash", ["-c", "cd '\(folder)'\n\(Self.loop)"],
       environment: [
-        "PATH": "\(folder)/.build/python/bin:/usr/bin:/bin", "LC_ALL": "C.UTF-8", "TZ": "UTC",
+        "PATH": "\(folder)/.build/python/bin:\(grpcurl):/usr/bin:/bin", "LC_ALL": "C.UTF-8", "TZ": "UTC",
         "PYTHONDONTWRITEBYTECODE": "1",
       ])
   }
