@@ -131,7 +131,10 @@ func (c *Client) clusterOf(process *process) *cluster {
 func (c *Client) process(description Process) *process {
 	known := c.processes[description.Path]
 	if known == nil {
-		known = &process{path: description.Path, profile: c.profile, memory: c.memory}
+		known = &process{path: description.Path, profile: c.profile}
+		if c.memory != nil && c.memory.directories[path.Dir(known.path)] {
+			known.memory = c.memory
+		}
 		known.pool = newConnectionPool(known.connect, c.profile.isAnonymous())
 		known.pool.isClosed = c.isClosed
 		c.processes[description.Path] = known

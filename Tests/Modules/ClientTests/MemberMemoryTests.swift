@@ -85,6 +85,16 @@ struct MemberMemoryTests {
     }
   }
 
+  @Test("A remembered process is dropped when the parent cluster no longer names it")
+  func revoked() throws {
+    let points: [Profile.StartingPoint] = try (1...2).map {
+      try .init(path: TreePath(parsing: "/site/n\($0)"), address: NetworkAddress(parsing: "127.0.0.1:\($0)"))
+    }
+    var endpoints = ClusterEndpoints(points)
+    endpoints.replaceProcesses([], remembered: [points[1]])
+    #expect(endpoints.endpointsInOrder == [points[0]])
+  }
+
   @Test("An address that made a command wait is tried last by the next one")
   func silent() async throws {
     try await self.withCluster { cluster, profile, _ in

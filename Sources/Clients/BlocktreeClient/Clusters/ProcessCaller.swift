@@ -130,7 +130,7 @@ package final class ProcessCaller: Sendable {
     let limit = policy.dialLimit(for: place, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
     let start = ContinuousClock.now
     var reached: TreePath?
-    defer { self.memory?.noteDial(place.address, reaching: reached, after: .now - start) }
+    defer { self.memory?.noteDial(place.address, in: self.home, reaching: reached, after: .now - start) }
     let connection: NodeConnection
     do {
       connection = try await withTimeout(limit.duration) {
@@ -250,7 +250,8 @@ package final class ProcessCaller: Sendable {
   /// revoked, and are no longer asked, except those from the profile.
   func replaceProcesses(_ hints: [KnownProcess]) {
     self.state.withLock { state in
-      state.registry.replaceProcesses(hints.filter { ($0.path.parent ?? .root) == state.home })
+      state.registry.replaceProcesses(
+        hints.filter { ($0.path.parent ?? .root) == state.home }, remembered: self.memory?.remembered ?? [])
       // Do not use an open connection to a revoked process, either.
       if let place = state.connection?.place, !state.registry.endpointsInOrder.contains(place) {
         state.connection = nil

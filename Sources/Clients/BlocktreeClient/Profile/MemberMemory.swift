@@ -83,10 +83,13 @@ package final class MemberMemory: Sendable {
     self.isWritable && self.directories.contains(directory) && self.state.withLock { $0.isCheckDue }
   }
 
-  /// Notes the outcome of an attempt to connect.
+  /// Notes the outcome of an attempt to connect to a process of a directory.
   ///
   /// - Parameter process: the process that has proved its path; nil after a failure.
-  func noteDial(_ address: NetworkAddress, reaching process: TreePath?, after duration: Duration) {
+  func noteDial(
+    _ address: NetworkAddress, in directory: TreePath, reaching process: TreePath?, after duration: Duration
+  ) {
+    guard self.directories.contains(directory) else { return }
     let text = "\(address)"
     self.state.withLock { state in
       guard let process else {
@@ -98,7 +101,7 @@ package final class MemberMemory: Sendable {
         return
       }
       state.content.silent[text] = nil
-      guard let directory = process.parent, self.directories.contains(directory) else { return }
+      guard process.parent == directory else { return }
       let member = Member(path: "\(process)", address: text)
       state.reached[directory] = member
       if self.configured.contains(member) || state.content.members.contains(member) { return }

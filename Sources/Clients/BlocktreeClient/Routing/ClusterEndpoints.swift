@@ -135,9 +135,11 @@ package struct ClusterEndpoints: Sendable {
   }
 
   /// Replaces all learned processes with this complete list.
-  package mutating func replaceProcesses(_ hints: [KnownProcess]) {
+  ///
+  /// - Parameter remembered: the starting points that earlier programs have learned.
+  package mutating func replaceProcesses(_ hints: [KnownProcess], remembered: [Endpoint] = []) {
     let paths = Set(hints.map(\.path))
-    for place in Array(self.endpoints.dropFirst(self.profileEndpointCount)) {
+    for place in remembered + self.endpoints.dropFirst(self.profileEndpointCount) {
       if let path = self.processPath(of: place), !paths.contains(path) { self.forget(place) }
     }
     for hint in hints { self.learn(hint) }
