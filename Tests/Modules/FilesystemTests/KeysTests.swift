@@ -762,6 +762,64 @@ struct KeyMeetingTests {
     }
   }
 
+  @Test("A file that loses its name in a shared directory gets a new key under its other names")
+  func lostNames() async throws {
+    try await withBob { _, filesystem, holder in
+      var holder = holder
+      for directory in ["/a", "/b", "/b/in", "/b/tree", "/c"] { try await filesystem.makeDirectory(directory) }
+      let links = ["in/removed", "in/replaced", "in/overwritten", "in/moved", "tree/purged", "in/late", "late"]
+      for (number, link) in links.enumerated() {
+        try await filesystem.put("/a/\(number)", Array("text".utf8))
+        _ = try await filesystem.makeLink(path("/a/\(number)"), as: path("/b/\(link)"), filesystem.asOwner)
+      }
+      // More directories than one commit marks.
+      for number in 0..<17 {
+        try await filesystem.makeDirectory("/c/\(number)")
+        _ = try await filesystem.makeLink(path("/a/0"), as: path("/c/\(number)/f"), filesystem.asOwner)
+      }
+      try await filesystem.grantKey("/b")
+      holder.takeReadcap(of: try await filesystem.record("/b"))
+      _ = try await holder.explore(try await filesystem.id("/b"), in: filesystem.group)
+      try await filesystem.remove("/b/in/removed")
+      try await filesystem.put("/b/new", [1])
+      try await filesystem.move("/b/new", to: "/b/in/replaced")
+      try await filesystem.put("/b/in/overwritten", [1])
+      try await filesystem.move("/b/in/moved", to: "/c/moved")
+      let tree = try #require(try await filesystem.directory(at: filesystem.id("/b/tree")))
+      var edit = Edit(filesystem, caller: InProcessDomain.owner)
+      #expect(try await edit.removeNames(filesystem.newestEntries(in: tree) ?? [], from: tree))
+      let task = try await filesystem.revokeKey("/b")
+      for name in ["/b/in/late", "/b/late"] { try await filesystem.remove(name) }
+      #expect(try await filesystem.run(task) == "")
+      for name in ["/c/16/f"] + links.indices.map({ "/a/\($0)" }) {
+        _ = try await filesystem.write(Array("more".utf8)[...], to: path(name), at: 0, filesystem.asOwner)
+        let file = try await filesystem.id(name)
+        #expect(try await holder.explore(file, in: filesystem.group)[file]?.isEmpty == true, "\(name)")
+        #expect(try await filesystem.get(name) == Array("more".utf8))
+      }
+    }
+  }
+
+  @Test("Without shared keys, a file gets a new key only if it ends up in an isolated directory")
+  func lostNamesWithoutSharing() async throws {
+    try await withBob { _, filesystem, _ in
+      for directory in ["/a", "/b", "/cut"] { try await filesystem.makeDirectory(directory) }
+      try await filesystem.grantKey("/cut", to: path("/node1"))
+      _ = try await filesystem.cutOff(path("/cut"), true, filesystem.asOwner)
+      for (name, epoch) in [("/b/linked", 1), ("/cut/linked", 2), ("/cut/moved", 2)] {
+        try await filesystem.put("/a/f", [1])
+        if name == "/cut/moved" {
+          try await filesystem.move("/a/f", to: name)
+        } else {
+          _ = try await filesystem.makeLink(path("/a/f"), as: path(name), filesystem.asOwner)
+          try await filesystem.remove("/a/f")
+        }
+        _ = try await filesystem.write([2], to: path(name), at: 0, filesystem.asOwner)
+        #expect(try await filesystem.record(name).content.part.keyEpoch == UInt32(epoch), "\(name)")
+      }
+    }
+  }
+
   @Test("A directory's readcap neither opens isolated directories below it nor allows writing")
   func cutOffBelow() async throws {
     try await withBob { _, filesystem, _ in

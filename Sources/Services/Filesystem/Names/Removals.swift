@@ -151,6 +151,9 @@ extension Edit {
     for (file, names) in Dictionary(grouping: entries, by: \.fileID) {
       for entry in names { try await self.removeEntry(entry.name, in: parent) }
       if try await self.handleMissingLink(file, from: parent.fileID) { continue }
+      for entry in names {
+        try await RemainingNames(lost: entry, directory: parent, core: self.filesystem).markIfCompromised(&self)
+      }
       try await self.removeInodeLink(file, from: parent.fileID, count: names.count)
       self.updateChangeTime(of: file, in: parent.fileID)
     }
@@ -197,18 +200,24 @@ extension Edit {
 
   /// Removes names on behalf of this process, and each file that has no other name. Removes only one name of each file.
   ///
+  /// - Parameter areCopies: whether the entries are a drain's copies, whose keys and marks follow their originals.
   /// - Returns: false after a conflict, or if a directory is not empty; nothing was done then.
   mutating func removeNames(
-    _ entries: [DirectoryEntry], from directory: InodeState
+    _ entries: [DirectoryEntry], from directory: InodeState, areCopies: Bool = false
   ) async throws(FilesystemError) -> Bool {
     do throws(FilesystemError) {
       try await self.openDirectory(directory)
       var files: Set<FileID> = []
       // A file with two names needs two commits.
       for entry in entries where files.insert(entry.fileID).inserted {
-        guard try await self.entry(entry.name, in: directory)?.fileID == entry.fileID else { continue }
+        guard let present = try await self.entry(entry.name, in: directory), present.fileID == entry.fileID else {
+          continue
+        }
         if entry.type == .directory { try await self.requireEmpty(entry) }
         try await self.removeEntry(entry.name, in: directory)
+        if !areCopies {
+          try await RemainingNames(lost: present, directory: directory, core: self.filesystem).markIfCompromised(&self)
+        }
         try await self.removeInodeLink(entry.fileID, from: directory.fileID)
       }
       return try await self.filesystem.commit(&self) != nil

@@ -250,8 +250,10 @@ extension Edit {
     if rename.from.fileID != rename.to.fileID {
       // Principals with a readcap for a former directory of the inode may also have the inode's key.
       let wasExposed = entry.isCompromised(in: try self.originalRecord(of: rename.from).content.part.keyEpoch)
-      let left = Filesystem.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors)
-      entry.isMarkedCompromised = try await self.anyHasReadcaps(left) || wasExposed
+      if try await self.losesKeyHolders(from: rename.sourceAncestors, to: rename.targetAncestors) || wasExposed {
+        try await RemainingNames(lost: entry, directory: rename.from, core: self.filesystem).markIfCompromised(&self)
+        entry.isMarkedCompromised = true
+      }
       entry.safeInDirectoryEpoch = try self.originalRecord(of: rename.to).content.part.keyEpoch
     }
     try await self.insertUnchecked(entry, in: rename.to)
@@ -276,6 +278,13 @@ extension Edit {
     try await self.changeAttributes(of: entry.fileID) { $0.rules = rules }
     // Keys go with the access list.
     try await self.shareKey(of: entry, withHoldersOf: former.readcaps)
+  }
+
+  /// Whether a key that opens the last directory of one way may fail to open that of another way.
+  mutating func losesKeyHolders(from old: [FileID], to new: [FileID]) async throws(FilesystemError) -> Bool {
+    for file in Filesystem.unsharedAncestors(new, for: old)
+    where try await self.originalRecord(file)?.attributes.part.isCutOff == true { return true }
+    return try await self.anyHasReadcaps(Filesystem.unsharedAncestors(old, for: new))
   }
 
   /// Whether any of these directories has readcaps.
