@@ -40,6 +40,41 @@ struct CommitIntegrityCheckTests {
       stored: storedBefore, oldNodes: old?.nodes ?? [:])
   }
 
+  @Test("Each true count of holes is accepted, and a higher one is refused", arguments: Seeds.random(3))
+  func holeCounts(seed: UInt64) async throws {
+    var generator = SeededRandom(seed: seed)
+    var test = TreeUnderTest()
+    for _ in 0..<30 {
+      let (old, oldCount) = (test.model, test.tree.knownHoleSectorCount)
+      for _ in 0..<Int.random(in: 1...3, using: &generator) { try test.change(using: &generator) }
+      var step = try self.transition(&test, from: old, using: &generator)
+      step.old?.knownHoleSectorCount = oldCount
+      let exact = test.model.count - UInt64(test.model.leaves.count)
+      for count in [0, test.tree.knownHoleSectorCount, exact, exact + 1] where count <= test.model.count {
+        step.new.knownHoleSectorCount = count
+        let check = HoleCountCheck(from: step.old, to: step.new, nodes: step.nodes)
+        let accepted: Void? = try? await check.run(sectors: step.sectors.keys) { key in
+          #expect(count > 0, "A file without holes needs no reads")
+          return step.stored[key]
+        }
+        #expect((accepted != nil) == (count <= exact), "\(Seeds.again(seed))")
+      }
+    }
+  }
+
+  @Test("A node that contains only holes is refused")
+  func emptyNode() async {
+    var model = Model()
+    model.resize(to: 64)
+    let node = [UInt8](repeating: 0, count: TreeShape.nodeByteCount)
+    var content = model.content(version: 1)
+    (content.integrityRoot, content.knownHoleSectorCount) = (Digest32(sha256: node), 64)
+    let check = HoleCountCheck(from: nil, to: content, nodes: [TreeNodePosition(level: 1, index: 0): node])
+    await #expect(throws: IntegrityError.unreferenced(level: 1, index: 0)) {
+      try await check.run(sectors: []) { _ in nil }
+    }
+  }
+
   @Test(
     "Every valid transition of a tree is accepted, and every inserted error is refused", arguments: Seeds.random(12))
   func transitions(seed: UInt64) throws {

@@ -288,8 +288,16 @@ extension SectorCluster {
       accepted.retired.insert(generation)
     }
     try self.verifySignatures(changed, of: record, by: committer)
+    // Stores have their own parser. An unusual encoding must not hide the size or the owner from their quotas.
+    if !policy.isFilesystemService, self.log.store.hasQuotas, let bytes = try? record.serialized() {
+      let (content, usage) = (record.content.part, RecordUsage(record: bytes))
+      let sectorCount = record.attributes.part.type == .file ? content.sectorCount - content.knownHoleSectorCount : 1
+      guard usage.byteCount == max(sectorCount, 1) * UInt64(content.sectorSize),
+        usage.owner == record.attributes.part.rules.owner.bytes
+      else { throw .invalidRecord(record.fileID, .malformed("body")) }
+    }
     if changed.content {
-      try await self.checkBlocks(accepted.commit.blocks[record.fileID], of: record, over: old)
+      try await self.checkBlocks(accepted.commit.blocks[record.fileID], of: record, over: old, policy)
       if let content = old.record?.content.part, Self.isTruncated(content, record.content.part) {
         accepted.truncated.insert(record.fileID)
       } else if record.attributes.part.type != .directory
@@ -342,7 +350,7 @@ extension SectorCluster {
   }
 
   private func checkBlocks(
-    _ blocks: Commit.Blocks?, of record: InodeRecord, over old: NewestInode
+    _ blocks: Commit.Blocks?, of record: InodeRecord, over old: NewestInode, _ policy: CommitPolicy
   ) async throws(SectorError) {
     let blocks = blocks ?? Commit.Blocks()
     let new = record.content.part
@@ -374,8 +382,13 @@ extension SectorCluster {
     do {
       try CommitIntegrityCheck.check(
         from: old.record?.content.part, to: new, sectors: sectors, nodes: blocks.nodes, storedNode: { stored[$0] })
+      if policy.isFilesystemService { return }
+      try await HoleCountCheck(from: old.record?.content.part, to: new, nodes: blocks.nodes).run(sectors: sectors.keys)
+      {
+        if let node = stored[$0] { node } else { try await self.node($0, of: old, record.fileID) }
+      }
     } catch {
-      guard let error = error as? IntegrityError else { throw .internalFault("\(error)") }
+      guard let error = error as? IntegrityError else { throw error as? SectorError ?? .internalFault("\(error)") }
       // Check whether the inode still has the version that was used for validation.
       let current = try await self.newestInode(record.fileID, ValidationContext(term: 0)).record?.version ?? .absent
       let isChangedByBatch = old.unfinished.last.map { $0.pending == nil } ?? false

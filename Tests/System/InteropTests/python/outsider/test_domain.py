@@ -17,7 +17,8 @@ from certificates import ROOT
 from client import Client
 from cluster import CallFailed
 from google.protobuf.message import Message
-from notation import Refused
+from notation import H, Refused
+from signatures import sign
 
 SECTOR = 4096
 DATA = Random(1).randbytes(70 * SECTOR + 5)
@@ -188,6 +189,24 @@ def test_retries_and_wrong_commits(client: Client, path: str) -> None:
     with pytest.raises(CallFailed, match="CONFLICT"):
         client.commit(stale)
     assert btrpc("cat", path) == b"new" + DATA[3:]
+
+
+def test_cannot_hide_sectors_from_quotas(client: Client, path: str) -> None:
+    btrpc("cluster", "raise-format")
+    btrpc("mkdir", "/limited")
+    btrpc("quota", "set", "/limited", "1M")
+    false_count = client.find(path)
+    false_count.content.part.hole_count = 1
+    with pytest.raises(CallFailed, match="INTEGRITY_MISMATCH"):
+        client.commit(client.prepare(false_count, 0, b"new"))
+    request = client.prepare(client.find(path), 0, b"new")
+    content = request.records[0].content
+    # An empty group with the field number 100, at which the parser of the stores stops.
+    content.body = bytes.fromhex("a306a406") + content.body
+    content.signature.encoded = sign(client.profile.signing_key, "content part", H(content.body))
+    with pytest.raises(CallFailed, match="INVALID_REQUEST"):
+        client.commit(request)
+    client.write(path, 0, b"new")
 
 
 def test_refuses_tampered_answers(client: Client, path: str) -> None:
