@@ -23,10 +23,8 @@ struct Reference: Decodable {
   }
 
   static func python(_ arguments: String...) async throws -> Program.End {
-    let python = ProcessInfo.processInfo.environment["BLOCKTREE_PYTHON"]
     let script = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "python/reference.py")
-    return try await Program.succeed(
-      python ?? "\(Built.package.path)/.build/python/bin/python", [script.path] + arguments)
+    return try await Program.succeed(Installed.python, [script.path] + arguments)
   }
 }
 

@@ -83,7 +83,6 @@ def rpc(*arguments: str, lines: str = "", status: int = 0) -> str:
     command = ["btrpc", "rpc", *TARGET, *arguments]
     end = subprocess.run(command, input=lines, text=True, capture_output=True, timeout=PATIENCE, check=False)
     assert end.returncode == status, end
-    print(arguments, end.stdout, end.stderr)
     return end.stdout + end.stderr
 
 
@@ -124,6 +123,7 @@ def check_streams() -> None:
 
 
 def main() -> None:
+    assert rpc("--list", status=1).startswith("btrpc: no running server is exposed as stock in /;")
     stock = Stock()
     server = grpc.server(futures.ThreadPoolExecutor(4), [stock])
     port = server.add_insecure_port("127.0.0.1:0")

@@ -15,7 +15,12 @@ struct ExposedRpc {
 
   func run(_ client: Client, service: String, scope: String) async throws {
     let (options, timeout) = (self.command.exposed, self.command.options.clientConfiguration.timeout)
-    let server = try await client.exposedServer(service, scope: scope)
+    let server: ExposedServer
+    do {
+      server = try await client.exposedServer(service, scope: scope)
+    } catch let error as BlocktreeError where error.reason?.rawValue == "NOT_EXPOSED" {
+      throw CommandFailure("no running server is exposed as \(service) in \(scope); see 'btrpc services'")
+    }
     let schema =
       if let path = options.descriptors {
         try await LocalFile.onThread { try ServerSchema(contentsOf: path) }
