@@ -71,6 +71,10 @@ func (l *lockLease) acquire(ctx context.Context, waits bool) *Error {
 			err = l.request(ctx, file, lockWait, nil)
 			if err != nil && conflict != nil && (ctx.Err() != nil || err.Code == codes.DeadlineExceeded) {
 				conflict.Code = err.Code
+				// Another error may have arrived just before the context ended.
+				if ctx.Err() != nil {
+					conflict.Code = newError(ctx.Err()).Code
+				}
 				return conflict
 			}
 		}
