@@ -179,6 +179,16 @@ struct EveryLeaderCommandTests {
       btrpc message watch $actor && exit $result
       """#),
     Case(
+      ["expose"],
+      #"""
+      timeout 100 "\#(Installed.python)" -c "import grpc, concurrent.futures as futures
+      server = grpc.server(futures.ThreadPoolExecutor()); server.add_insecure_port('unix:socket$n')
+      server.start(); server.wait_for_termination()" & server=$!;
+      timeout 100 btrpc expose --scope / --service stock$n unix:socket$n >exposed$n & host=$!;
+      until test -s exposed$n || ! kill -0 $host; do sleep 0.1; done;
+      btrpc services --scope / | grep -q stock$n; result=$?; kill $host $server; exit $result
+      """#),
+    Case(
       ["rpc"],
       #"""
       btrpc rpc blocktree.v1.FilesystemService/Stat "{\"path\": \"$d\"}" &&

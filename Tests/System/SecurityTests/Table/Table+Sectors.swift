@@ -18,9 +18,9 @@ extension Table {
           why: "All directories above count, as for Stat. Whoever stores it has it on the disk."),
       Row("of a person in a closed directory",           yes, yes, no,  yes,  yes, yes, yes, no,   no,  no,
           try: Sectors.records("/safe/zoe"), why: "As of a file. Processes elsewhere use ReadCredential."),
-      Row("of a closed directory, where it is stored",   no,  yes, no,  no,   yes, no,  yes, no,   no,  no,
+      Row("of a closed directory, where it is stored",   yes, yes, no,  no,   yes, no,  yes, no,   no,  no,
           at: .vault, try: Sectors.records("/vault/closed/letter"),
-          why: "The same at a machine that only stores, which knows of no keys that were given above /vault."),
+          why: "The same at a machine that only stores, which also honours keys that were given above /vault."),
     ]),
     CallRows("blocktree.v1.SectorService/ReadSectors", [
       Row("of a file for everybody",                     yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
