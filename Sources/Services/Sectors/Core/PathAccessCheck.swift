@@ -134,6 +134,16 @@ extension SectorCluster {
     return accessWalk.isOpen ? .open : .closed
   }
 
+  /// Whether a principal has the key of the home, by a readcap that a cluster above stores.
+  func hasKeyOfDelegatedHome(_ principal: TreePath) async -> Bool {
+    let directories = await self.ancestorAttributes.withLock({ $0 })?() ?? []
+    for directory in directories.reversed() {
+      if directory.readcaps.contains(where: { $0.principal == principal }) { return true }
+      if directory.isCutOff { break }
+    }
+    return false
+  }
+
   /// Sets the source for the attributes of a delegated cluster's home and all directories above it. Without a source,
   /// no caller may pass them.
   ///

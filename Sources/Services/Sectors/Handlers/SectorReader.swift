@@ -5,7 +5,6 @@ internal import Foundation
 internal import Inodes
 internal import SectorStore
 internal import SwiftProtobuf
-internal import Synchronization
 internal import Trust
 
 /// Serves a principal's reads from a cluster, within the principal's permissions.
@@ -85,20 +84,10 @@ struct SectorReader: Sendable {
         queue.append(directory)
       }
       if CommitPolicy.parentDirectories(of: next).contains(self.cluster.home.directory),
-        await self.holdsKeyOfDelegatedHome()
+        await self.cluster.hasKeyOfDelegatedHome(self.caller.path)
       {
         return true
       }
-    }
-    return false
-  }
-
-  /// Whether the caller has the key of the home, by a readcap that a cluster above stores.
-  private func holdsKeyOfDelegatedHome() async -> Bool {
-    let directories = await self.cluster.ancestorAttributes.withLock({ $0 })?() ?? []
-    for directory in directories.reversed() {
-      if directory.readcaps.contains(where: { $0.principal == self.caller.path }) { return true }
-      if directory.isCutOff { break }
     }
     return false
   }
