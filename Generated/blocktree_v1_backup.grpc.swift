@@ -133,9 +133,12 @@ extension Blocktree_V1_BackupService {
         /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
         /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
         /// > 
-        /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-        /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-        /// > is a trailer. If the client ends its requests earlier, the call ends.
+        /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+        /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+        /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+        /// > 
+        /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+        /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
@@ -216,9 +219,12 @@ extension Blocktree_V1_BackupService {
         /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
         /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
         /// > 
-        /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-        /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-        /// > is a trailer. If the client ends its requests earlier, the call ends.
+        /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+        /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+        /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+        /// > 
+        /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+        /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
@@ -298,9 +304,12 @@ extension Blocktree_V1_BackupService {
         /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
         /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
         /// > 
-        /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-        /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-        /// > is a trailer. If the client ends its requests earlier, the call ends.
+        /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+        /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+        /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+        /// > 
+        /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+        /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
@@ -471,9 +480,12 @@ extension Blocktree_V1_BackupService {
         /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
         /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
         /// > 
-        /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-        /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-        /// > is a trailer. If the client ends its requests earlier, the call ends.
+        /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+        /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+        /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+        /// > 
+        /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+        /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
@@ -581,9 +593,12 @@ extension Blocktree_V1_BackupService {
         /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
         /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
         /// > 
-        /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-        /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-        /// > is a trailer. If the client ends its requests earlier, the call ends.
+        /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+        /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+        /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+        /// > 
+        /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+        /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
@@ -678,9 +693,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
     /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
     /// > 
-    /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-    /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-    /// > is a trailer. If the client ends its requests earlier, the call ends.
+    /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+    /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+    /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+    /// > 
+    /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+    /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
     /// > 
     /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
     /// > INVALID_REQUEST for a request that does not match the offer.
@@ -773,9 +791,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
     /// > little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
     /// > 
-    /// > The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-    /// > waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-    /// > is a trailer. If the client ends its requests earlier, the call ends.
+    /// > The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+    /// > digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+    /// > last response is a trailer. If the client ends its requests earlier, the call ends.
+    /// > 
+    /// > With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+    /// > request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
     /// > 
     /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
     /// > INVALID_REQUEST for a request that does not match the offer.

@@ -118,6 +118,9 @@ public nonisolated struct Blocktree_V1_BackupHeader: Sendable {
   /// releases never set it.
   public var mayBeStale: Bool = false
 
+  /// The format level of the cluster. Set only if the member compares ranges in this call.
+  public var formatLevel: UInt32 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -135,7 +138,7 @@ public nonisolated struct Blocktree_V1_BackupTrailer: Sendable {
   /// Size of all items in bytes.
   public var itemByteCount: UInt64 = 0
 
-  /// SHA-256 over all items, in order: 32 bytes.
+  /// SHA-256 over all items, in order: 32 bytes. Empty if the caller did not want all ranges.
   public var sha256: Data = Data()
 
   /// Number of inode records.
@@ -163,9 +166,25 @@ public nonisolated struct Blocktree_V1_BackupTrailer: Sendable {
   /// The number of further such files.
   public var omittedDamagedFiles: UInt64 = 0
 
+  /// Only if `sha256` is empty: SHA-256 over all items, in order, without the bytes of sectors and tree nodes. It covers
+  /// their checksums.
+  public var outlineSha256: Data = Data()
+
+  /// The bytes of sectors and tree nodes that the member has read. Set only if it compares ranges in this call.
+  public var readByteCount: UInt64 {
+    get {_readByteCount ?? 0}
+    set {_readByteCount = newValue}
+  }
+  /// Returns true if `readByteCount` has been explicitly set.
+  public var hasReadByteCount: Bool {self._readByteCount != nil}
+  /// Clears the value of `readByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearReadByteCount() {self._readByteCount = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
+
+  fileprivate var _readByteCount: UInt64? = nil
 }
 
 /// Asks for a backup in pieces, or answers an offer.
@@ -174,15 +193,18 @@ public nonisolated struct Blocktree_V1_BackupPiecesRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// For each piece of the last offer, in order: whether to send it. Empty in the first request.
+  /// For each piece or range of the last response, in order: whether to send or offer it. Empty in the first request.
   public var wanted: [Bool] = []
+
+  /// In the first request: whether to send ranges before offers. Earlier releases ignore this, and offer all pieces.
+  public var comparesRanges: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 }
 
-/// A part of a backup in pieces: either a header, an offer, data, or a trailer.
+/// A part of a backup in pieces: either a header, ranges, an offer, data, or a trailer.
 public nonisolated struct Blocktree_V1_BackupPiecesResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -226,11 +248,34 @@ public nonisolated struct Blocktree_V1_BackupPiecesResponse: @unchecked Sendable
     set {_uniqueStorage()._lists = newValue}
   }
 
+  /// The ranges of the next pieces, in order, at most 256. The member waits for an answer before it sends more.
+  public var ranges: [Blocktree_V1_BackupRange] {
+    get {_storage._ranges}
+    set {_uniqueStorage()._ranges = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Identifies a piece by the rows of the index that describe its items.
+public nonisolated struct Blocktree_V1_BackupRange: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The position of the piece: 1 to 32 bytes. It never decreases within a backup, compared byte by byte.
+  public var key: Data = Data()
+
+  /// 32 bytes. Ranges with the same digest have the same piece, at every member and in every backup.
+  public var digest: Data = Data()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// Identifies a piece by its content.
@@ -244,6 +289,10 @@ public nonisolated struct Blocktree_V1_BackupPiece: Sendable {
 
   /// Size of the piece: 1 to 4,194,304 bytes.
   public var byteCount: UInt32 = 0
+
+  /// In an offer for a range: whether the piece has placeholders for lost data. The data may be repaired later, so the
+  /// caller must want this range again in the next backup.
+  public var lacksData: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -366,7 +415,7 @@ nonisolated extension Blocktree_V1_BackupResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0\u{3}may_be_stale\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0\u{3}may_be_stale\0\u{3}format_level\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -382,6 +431,7 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
       case 6: try { try decoder.decodeSingularInt64Field(value: &self.timeNs) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.process) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.mayBeStale) }()
+      case 9: try { try decoder.decodeSingularUInt32Field(value: &self.formatLevel) }()
       default: break
       }
     }
@@ -412,6 +462,9 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if self.mayBeStale != false {
       try visitor.visitSingularBoolField(value: self.mayBeStale, fieldNumber: 8)
     }
+    if self.formatLevel != 0 {
+      try visitor.visitSingularUInt32Field(value: self.formatLevel, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -424,6 +477,7 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if lhs.timeNs != rhs.timeNs {return false}
     if lhs.process != rhs.process {return false}
     if lhs.mayBeStale != rhs.mayBeStale {return false}
+    if lhs.formatLevel != rhs.formatLevel {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -431,7 +485,7 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupTrailer"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}item_count\0\u{3}item_byte_count\0\u{1}sha256\0\u{3}record_count\0\u{3}group_count\0\u{3}session_count\0\u{3}result_count\0\u{3}certificate_count\0\u{3}fact_count\0\u{3}damaged_files\0\u{3}omitted_damaged_files\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}item_count\0\u{3}item_byte_count\0\u{1}sha256\0\u{3}record_count\0\u{3}group_count\0\u{3}session_count\0\u{3}result_count\0\u{3}certificate_count\0\u{3}fact_count\0\u{3}damaged_files\0\u{3}omitted_damaged_files\0\u{3}outline_sha256\0\u{3}read_byte_count\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -450,12 +504,18 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
       case 9: try { try decoder.decodeSingularUInt64Field(value: &self.factCount) }()
       case 10: try { try decoder.decodeRepeatedStringField(value: &self.damagedFiles) }()
       case 11: try { try decoder.decodeSingularUInt64Field(value: &self.omittedDamagedFiles) }()
+      case 12: try { try decoder.decodeSingularBytesField(value: &self.outlineSha256) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self._readByteCount) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.itemCount != 0 {
       try visitor.visitSingularUInt64Field(value: self.itemCount, fieldNumber: 1)
     }
@@ -489,6 +549,12 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
     if self.omittedDamagedFiles != 0 {
       try visitor.visitSingularUInt64Field(value: self.omittedDamagedFiles, fieldNumber: 11)
     }
+    if !self.outlineSha256.isEmpty {
+      try visitor.visitSingularBytesField(value: self.outlineSha256, fieldNumber: 12)
+    }
+    try { if let v = self._readByteCount {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 13)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -504,6 +570,8 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
     if lhs.factCount != rhs.factCount {return false}
     if lhs.damagedFiles != rhs.damagedFiles {return false}
     if lhs.omittedDamagedFiles != rhs.omittedDamagedFiles {return false}
+    if lhs.outlineSha256 != rhs.outlineSha256 {return false}
+    if lhs._readByteCount != rhs._readByteCount {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -511,7 +579,7 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupPiecesRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{3}compares_ranges\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -520,6 +588,7 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedBoolField(value: &self.wanted) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.comparesRanges) }()
       default: break
       }
     }
@@ -529,11 +598,15 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
     if !self.wanted.isEmpty {
       try visitor.visitPackedBoolField(value: self.wanted, fieldNumber: 1)
     }
+    if self.comparesRanges != false {
+      try visitor.visitSingularBoolField(value: self.comparesRanges, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_BackupPiecesRequest, rhs: Blocktree_V1_BackupPiecesRequest) -> Bool {
     if lhs.wanted != rhs.wanted {return false}
+    if lhs.comparesRanges != rhs.comparesRanges {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -541,7 +614,7 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
 
 nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupPiecesResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}offer\0\u{1}data\0\u{1}trailer\0\u{1}lists\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}offer\0\u{1}data\0\u{1}trailer\0\u{1}lists\0\u{1}ranges\0")
 
   fileprivate class _StorageClass {
     var _header: Blocktree_V1_BackupHeader? = nil
@@ -549,6 +622,7 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
     var _data: Data = Data()
     var _trailer: Blocktree_V1_BackupTrailer? = nil
     var _lists: [Blocktree_V1_BackupPiece] = []
+    var _ranges: [Blocktree_V1_BackupRange] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -564,6 +638,7 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
       _data = source._data
       _trailer = source._trailer
       _lists = source._lists
+      _ranges = source._ranges
     }
   }
 
@@ -587,6 +662,7 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
         case 3: try { try decoder.decodeSingularBytesField(value: &_storage._data) }()
         case 4: try { try decoder.decodeSingularMessageField(value: &_storage._trailer) }()
         case 5: try { try decoder.decodeRepeatedMessageField(value: &_storage._lists) }()
+        case 6: try { try decoder.decodeRepeatedMessageField(value: &_storage._ranges) }()
         default: break
         }
       }
@@ -614,6 +690,9 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
       if !_storage._lists.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._lists, fieldNumber: 5)
       }
+      if !_storage._ranges.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._ranges, fieldNumber: 6)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -628,6 +707,7 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
         if _storage._data != rhs_storage._data {return false}
         if _storage._trailer != rhs_storage._trailer {return false}
         if _storage._lists != rhs_storage._lists {return false}
+        if _storage._ranges != rhs_storage._ranges {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -637,9 +717,44 @@ nonisolated extension Blocktree_V1_BackupPiecesResponse: SwiftProtobuf.Message, 
   }
 }
 
+nonisolated extension Blocktree_V1_BackupRange: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".BackupRange"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}digest\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.digest.isEmpty {
+      try visitor.visitSingularBytesField(value: self.digest, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_BackupRange, rhs: Blocktree_V1_BackupRange) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.digest != rhs.digest {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Blocktree_V1_BackupPiece: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupPiece"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sha256\0\u{3}byte_count\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sha256\0\u{3}byte_count\0\u{3}lacks_data\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -649,6 +764,7 @@ nonisolated extension Blocktree_V1_BackupPiece: SwiftProtobuf.Message, SwiftProt
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.sha256) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.byteCount) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.lacksData) }()
       default: break
       }
     }
@@ -661,12 +777,16 @@ nonisolated extension Blocktree_V1_BackupPiece: SwiftProtobuf.Message, SwiftProt
     if self.byteCount != 0 {
       try visitor.visitSingularUInt32Field(value: self.byteCount, fieldNumber: 2)
     }
+    if self.lacksData != false {
+      try visitor.visitSingularBoolField(value: self.lacksData, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_BackupPiece, rhs: Blocktree_V1_BackupPiece) -> Bool {
     if lhs.sha256 != rhs.sha256 {return false}
     if lhs.byteCount != rhs.byteCount {return false}
+    if lhs.lacksData != rhs.lacksData {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -47,9 +47,12 @@ type BackupServiceClient interface {
 	// The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
 	// little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
 	//
-	// The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-	// waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-	// is a trailer. If the client ends its requests earlier, the call ends.
+	// The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+	// digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+	// last response is a trailer. If the client ends its requests earlier, the call ends.
+	//
+	// With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+	// request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
 	//
 	// Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
 	// INVALID_REQUEST for a request that does not match the offer.
@@ -161,9 +164,12 @@ type BackupServiceServer interface {
 	// The items are divided into pieces. A piece has consecutive items, each after its length in four bytes,
 	// little-endian. The keys of the items determine where a piece ends, so a change affects only the pieces around it.
 	//
-	// The first request is empty, and the first response is a header. Then the member offers pieces by their digests, and
-	// waits for a request that says which ones the caller wants. It sends these before it offers more. The last response
-	// is a trailer. If the client ends its requests earlier, the call ends.
+	// The first request has no `wanted`, and the first response is a header. Then the member offers pieces by their
+	// digests, and waits for a request that says which ones the caller wants. It sends these before it offers more. The
+	// last response is a trailer. If the client ends its requests earlier, the call ends.
+	//
+	// With `compares_ranges`, the member first describes the next pieces as ranges, from its index alone, and waits for a
+	// request that says which ones the caller wants. It reads and offers only these, before it sends more ranges.
 	//
 	// Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
 	// INVALID_REQUEST for a request that does not match the offer.
