@@ -39,6 +39,8 @@ package enum NodeError: Error, Sendable {
   case storeFailed(String)
   /// Damage was found in the store while the node ran, and the node stopped. Names the damaged part.
   case storeDamaged(String)
+  /// The leader has not permitted deleting the store. The text says why.
+  case storeNeeded(String)
   /// The store does not belong to this node.
   case inconsistent(String)
   /// The credential names no service that a node has.
@@ -65,6 +67,7 @@ extension NodeError: CustomStringConvertible {
     case .beingMade(let path): "another process is creating a node at \(path)"
     case .inUse(let path): "\(path) is in use by another running node, or by 'btnode restore'"
     case .notANode(let path): "\(path) is not a node's directory; make one with 'btnode init' or 'btnode request'"
+    case .storeNeeded(let why): "the store was kept, because the cluster may need it: \(why); see 'btrpc doctor'"
     case .missing(let path): "\(path) is missing"
     case .tooOpen(let path, let mode):
       "\(path) is open to others (mode 0\(String(mode, radix: 8))); close it with 'chmod go= \(ShellWord.quoted(path))'"

@@ -36,6 +36,20 @@ struct StoreLocation: Sendable {
     try self.removeReplacedStore()
   }
 
+  /// Deletes the store, and an incomplete new one. Renames each first, so that a crash leaves it whole or not at all.
+  /// Call it after ``installIncomingStore()``, while no store is open.
+  func deleteStore() throws(NodeError) {
+    for path in [self.incomingStorePath, self.path] where OwnerOnlyFiles.exists(path) {
+      do throws(FileError) {
+        try self.files.rename(path, to: self.replacedStorePath)
+        try self.files.syncDirectory(self.parent)
+      } catch {
+        throw .inconsistent("\(path) cannot be removed: \(error)")
+      }
+      try self.removeReplacedStore()
+    }
+  }
+
   // MARK: Stores that were set aside
 
   /// A process with this many damaged stores set aside does not set aside another one: a person must check its disk.

@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import Node
+
+struct DiscardStore: AsyncParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "discard-store",
+    abstract: "Deletes a stopped process's copy of the data, if its cluster does not need it.",
+    discussion: """
+      Use this if 'btrpc doctor' says that the process has too little room to catch up. At its next start, the process \
+      copies all data from the leader. Until that is complete, the cluster has one copy less.
+
+      The command asks the leader first. It deletes nothing unless all other voters are up to date, and form a \
+      majority without this process.
+      """)
+
+  @OptionGroup var directoryOption: DirectoryOption
+
+  func run() async throws {
+    let path = try await StoreDiscard.run(in: NodeDirectory(self.directoryOption.directory))
+    Output.line("deleted \(path); start the process, and it copies the data from the leader")
+  }
+}
