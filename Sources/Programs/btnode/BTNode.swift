@@ -20,7 +20,9 @@ struct BTNode: AsyncParsableCommand {
       with 'btnode join'.
       """,
     version: "btnode \(Release.name)",
-    subcommands: [Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, DiscardStore.self, Demo.self])
+    subcommands: [
+      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, DiscardStore.self, Demo.self,
+    ])
 
   /// Like ArgumentParser's own function, but prints a failure as one line with the exit status 1. The status for wrong
   /// usage is 64, even if the error is found only when the command runs.
