@@ -516,7 +516,7 @@ public nonisolated struct Blocktree_V1_CommitRequest: Sendable {
   public var records: [Blocktree_V1_InodeRecord] = []
 
   /// New sealed sectors and tree nodes of inodes in `records`. Together with the stored ones, they must match the
-  /// integrity root of the record. At most 4 MiB.
+  /// integrity root of the record. At most 4 MiB. In the call Commit, a filesystem service may send 7.75 MiB.
   public var blocks: [Blocktree_V1_InodeBlocks] = []
 
   /// Inodes to delete, at most 1,024.

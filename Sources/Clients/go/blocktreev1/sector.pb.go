@@ -1289,7 +1289,7 @@ type CommitRequest struct {
 	// stored one.
 	Records []*InodeRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
 	// New sealed sectors and tree nodes of inodes in `records`. Together with the stored ones, they must match the
-	// integrity root of the record. At most 4 MiB.
+	// integrity root of the record. At most 4 MiB. In the call Commit, a filesystem service may send 7.75 MiB.
 	Blocks []*InodeBlocks `protobuf:"bytes,4,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	// Inodes to delete, at most 1,024.
 	Removals []*FileId `protobuf:"bytes,5,rep,name=removals,proto3" json:"removals,omitempty"`
