@@ -450,7 +450,8 @@ package final class ReplicaDriver: Sendable {
     try? self.store.write(
       LogWrite(
         id: write.id.rawValue, hardState: hardState, truncation: write.truncation.map { StoreLogIndex($0.rawValue) },
-        firstIndex: StoreLogIndex(write.firstIndex.rawValue), entries: entries))
+        firstIndex: StoreLogIndex(write.firstIndex.rawValue), entries: entries,
+        bypassesCache: state.replica.role != .leader))
     return true
   }
 

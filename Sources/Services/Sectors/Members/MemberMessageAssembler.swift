@@ -49,6 +49,7 @@ package struct MemberMessageAssembler: ~Copyable {
       } else {
         guard self.budget.reserve(message.payloadByteCount) else { throw .busy }
         self.incomplete = IncompleteMessage(message: message)
+        self.incomplete?.payload.reserveCapacity(message.payloadByteCount)
         try self.completeMessage(from: &payload, handOver)
       }
     }

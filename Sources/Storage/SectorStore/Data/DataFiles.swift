@@ -182,6 +182,10 @@ final class DataFiles: Sendable {
     for number in numbers { try self.file(number)?.sync() }
   }
 
+  func openUncached(_ number: Int) -> UncachedFile? {
+    self.files.openUncached(self.directory + "/" + Self.name(self.prefix, number))
+  }
+
   private func file(_ number: Int) -> (any StoreFile)? {
     self.opened.withLock { number < $0.files.count ? $0.files[number] : nil }
   }

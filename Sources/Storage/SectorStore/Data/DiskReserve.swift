@@ -120,6 +120,8 @@ struct ReserveReleasingFiles: FileLayer {
     return ReserveReleasingFile(file: file, reserve: self.reserve)
   }
 
+  func openUncached(_ path: String) -> UncachedFile? { self.files.openUncached(path) }
+
   func rename(_ path: String, to newPath: String) throws(FileError) {
     try self.reserve.retryReleasingParts { () throws(FileError) in try self.files.rename(path, to: newPath) }
   }

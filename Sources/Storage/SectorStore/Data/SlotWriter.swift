@@ -14,7 +14,8 @@ struct SlotWriter: Sendable {
 
   init(files: DataFiles) { self.files = files }
 
-  mutating func add(_ bytes: ArraySlice<UInt8>, runs: [SlotRun]) throws(FileError) {
+  /// - Parameter bypassesCache: whether long runs go to the disk without a copy in the page cache, where possible.
+  mutating func add(_ bytes: ArraySlice<UInt8>, runs: [SlotRun], bypassesCache: Bool = false) throws(FileError) {
     let slotBytes = self.files.slotBytes
     var position = bytes.startIndex
     for run in runs {
@@ -29,7 +30,15 @@ struct SlotWriter: Sendable {
         let piece = bytes[position..<position + count * slotBytes]
         if piece.count >= Self.bufferBytesMax / 4 {
           try self.flush()
-          try self.write(piece, at: slot)
+          if bypassesCache, let uncached = self.files.openUncached(place.number),
+            piece.withUnsafeBytes({ uncached.tryToWrite($0, at: place.offset) })
+          {
+            self.filesToSync[place.number, default: (place.file, 0)].byteCount += piece.count
+          } else {
+            try self.write(piece, at: slot)
+            // Let the disk work while the rest of the batch is written.
+            place.file.beginSync()
+          }
         } else {
           let isAdjacent = slot == self.slotAfterBuffer && place.offset != 0
           if !isAdjacent || self.buffer.count + piece.count > Self.bufferBytesMax { try self.flush() }

@@ -22,6 +22,8 @@ package protocol FileLayer: Sendable {
   func list(_ directory: String) throws(FileError) -> [String]
   /// Opens a file for reading and writing. With `create`, a missing file is created with mode 0600.
   func open(_ path: String, create: Bool) throws(FileError) -> any StoreFile
+  /// Opens an existing file for writes that bypass the page cache; nil if that is not possible.
+  func openUncached(_ path: String) -> UncachedFile?
   func rename(_ path: String, to newPath: String) throws(FileError)
   func remove(_ path: String) throws(FileError)
   /// Makes created, renamed and removed names in this directory durable.
@@ -30,6 +32,10 @@ package protocol FileLayer: Sendable {
   func lock(_ path: String) throws(FileError) -> any FileLock
   /// Free space in bytes on the filesystem of this path.
   func freeBytes(_ path: String) throws(FileError) -> UInt64
+}
+
+extension FileLayer {
+  package func openUncached(_ path: String) -> UncachedFile? { nil }
 }
 
 package protocol FileLock: AnyObject, Sendable {

@@ -47,6 +47,8 @@ package struct HostFiles: FileLayer {
     HostFile(descriptor: try Self.descriptor(path, create ? O_RDWR | O_CREAT : O_RDWR))
   }
 
+  package func openUncached(_ path: String) -> UncachedFile? { UncachedFile(path) }
+
   package func rename(_ path: String, to newPath: String) throws(FileError) {
     if Glibc.rename(path, newPath) != 0 { throw FileError(errno, "rename") }
   }

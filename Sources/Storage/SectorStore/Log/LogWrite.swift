@@ -21,15 +21,19 @@ package struct LogWrite: Sendable {
   /// The index of the first of `entries`, directly after the last remaining entry.
   package var firstIndex: LogIndex
   package var entries: [Entry]
+  /// Whether this member is unlikely to read the blocks soon, so that long runs of them may bypass the page cache.
+  package var bypassesCache: Bool
 
   package init(
-    id: UInt64?, hardState: LogTermAndVote?, truncation: LogIndex?, firstIndex: LogIndex, entries: [Entry]
+    id: UInt64?, hardState: LogTermAndVote?, truncation: LogIndex?, firstIndex: LogIndex, entries: [Entry],
+    bypassesCache: Bool = false
   ) {
     self.id = id
     self.hardState = hardState
     self.truncationStart = truncation
     self.firstIndex = firstIndex
     self.entries = entries
+    self.bypassesCache = bypassesCache
   }
 }
 

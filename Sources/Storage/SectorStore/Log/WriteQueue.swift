@@ -38,6 +38,7 @@ struct QueuedWork: Sendable {
         rest.id = nil
         pieces.append(QueuedWork(write: rest, blockBytes: blockBytes, logBytes: logBytes))
         rest = LogWrite(id: write.id, hardState: nil, truncation: nil, firstIndex: next, entries: [])
+        rest.bypassesCache = write.bypassesCache
         (blockBytes, logBytes) = (0, SegmentedLog.hardStateBytes)
       }
       rest.entries.append(entry)

@@ -292,7 +292,7 @@ struct Writer: Sendable {
         switch entry.payload {
         case .change(let change):
           if let fault = change.fault(self.configuration) { throw .invalidChange(fault) }
-          try self.stage(change, term: entry.term, pending: nil)
+          try self.stage(change, term: entry.term, pending: nil, bypassesCache: write.bypassesCache)
         case .noop: self.stage(.noop, term: entry.term, pending: nil)
         case .membership(let bytes): self.stage(.membership(bytes), term: entry.term, pending: nil)
         }
@@ -311,7 +311,9 @@ struct Writer: Sendable {
     try self.stage(change, term: change.term, pending: pending)
   }
 
-  private mutating func stage(_ change: Change, term: UInt64, pending: PendingChange?) throws(StoreError) {
+  private mutating func stage(
+    _ change: Change, term: UInt64, pending: PendingChange?, bypassesCache: Bool = false
+  ) throws(StoreError) {
     var body = LoggedChange(change, blocks: [])
     do throws(StoreError) {
       // An entry of the cluster's log cannot be refused any more, and all later entries wait for it. So it may use
@@ -324,7 +326,7 @@ struct Writer: Sendable {
       for (block, placed) in zip(change.blocks, body.blocks) {
         do throws(FileError) {
           if block.level == 0 {
-            try self.sectorWriter.add(block.bytes, runs: placed.runs)
+            try self.sectorWriter.add(block.bytes, runs: placed.runs, bypassesCache: bypassesCache)
           } else {
             try self.nodeWriter.add(block.bytes, runs: placed.runs)
           }
