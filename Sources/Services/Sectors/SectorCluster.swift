@@ -239,6 +239,7 @@ private struct SectorFeatureState: SectorHooks {
   let generations: LeaderState.Part<GenerationAllocator>
   let leases: LeaseKeeper
   let healing: ReadHealing
+  let turns: CommitTurns = CommitTurns()
 
   func loadTerm(_ term: UInt64, from log: ClusterLog) throws(StoreError) -> () -> Void {
     let nextGeneration = try GenerationRegistry.nextGeneration(log.store)
@@ -257,6 +258,17 @@ private struct SectorFeatureState: SectorHooks {
 
   func validate(_ generation: Generation, for process: TreePath, in core: SectorCluster) throws(SectorError) {
     try core.generations.requireAllocated(generation, for: process)
+  }
+
+  func admit(_ commits: [Commit], by committer: TreePath) async {
+    await self.turns.wait(toPerform: commits, by: committer)
+  }
+
+  func note(
+    _ outcomes: [Result<CommitSuccess, SectorError>], of commits: [Commit], by committer: VerifiedCredential,
+    in core: SectorCluster
+  ) async {
+    await self.turns.note(outcomes, of: commits, by: committer, in: core)
   }
 
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError) {

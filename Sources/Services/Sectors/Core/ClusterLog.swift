@@ -270,6 +270,12 @@ protocol SectorHooks: Sendable {
   func loadTerm(_ term: UInt64, from log: ClusterLog) throws(StoreError) -> () -> Void
   /// Refuses a generation to which a process may not delegate a directory.
   func validate(_ generation: Generation, for process: TreePath, in core: SectorCluster) throws(SectorError)
+  /// Waits until commits may be validated.
+  func admit(_ commits: [Commit], by committer: TreePath) async
+  /// Receives the results of commits before their committer does.
+  func note(
+    _ outcomes: [Result<CommitSuccess, SectorError>], of commits: [Commit], by committer: VerifiedCredential,
+    in core: SectorCluster) async
   /// Refuses a commit that the core has accepted, if further rules forbid it.
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError)
   /// Waits until changes may enter the log; false if the term has ended. The caller must end the announcement.

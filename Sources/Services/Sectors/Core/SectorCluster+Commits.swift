@@ -43,6 +43,7 @@ extension SectorCluster {
   private struct ProposedBatch: Sendable {
     var proposals: Result<[ProposedCommit], SectorError>
     let commits: [Commit]
+    let committer: VerifiedCredential
     var departed: [TreePath] = []
     var announcement: ChangeAnnouncement?
     let span: RecordedSpan?
@@ -56,7 +57,9 @@ extension SectorCluster {
   private func validateAndPropose(
     _ commits: [Commit], by committer: VerifiedCredential, _ refused: inout [FileID: Version]
   ) async -> ProposedBatch {
-    var begun = ProposedBatch(proposals: .success([]), commits: commits, span: RecordedSpan.begin("commit"))
+    var begun = ProposedBatch(
+      proposals: .success([]), commits: commits, committer: committer, span: RecordedSpan.begin("commit"))
+    await self.hooks.admit(commits, by: committer.path)
     let term: UInt64
     do throws(SectorError) {
       term = try await self.requireLeadingTerm()
@@ -119,6 +122,7 @@ extension SectorCluster {
     let finished = await self.finish(proposals)
     if let announcement = begun.announcement { self.hooks.end(announcement) }
     begun.log?.end()
+    await self.hooks.note(finished, of: begun.commits, by: begun.committer, in: self)
     let outcomes = await self.confirmRefusals(finished)
     self.updateReadConfirmation(outcomes)
     self.members.endDeparture(of: begun.departed)
