@@ -526,6 +526,47 @@ public nonisolated struct Blocktree_V1_ClusterProgress: Sendable {
   /// Whether the member can write to its disk, according to its last message.
   public var isWritable: Bool = false
 
+  /// Present while the member receives a snapshot, or has no room for it. Absent from earlier releases.
+  public var catchUp: Blocktree_V1_ClusterCatchUp {
+    get {_catchUp ?? Blocktree_V1_ClusterCatchUp()}
+    set {_catchUp = newValue}
+  }
+  /// Returns true if `catchUp` has been explicitly set.
+  public var hasCatchUp: Bool {self._catchUp != nil}
+  /// Clears the value of `catchUp`. Subsequent reads from it will return its default value.
+  public mutating func clearCatchUp() {self._catchUp = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _catchUp: Blocktree_V1_ClusterCatchUp? = nil
+}
+
+/// The transfer of a snapshot to a member that is new, or too far behind for the log.
+public nonisolated struct Blocktree_V1_ClusterCatchUp: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether only differences are sent. False for a member of an earlier release, and until the member has answered.
+  public var byDifferences: Bool = false
+
+  /// Bytes of sectors and tree nodes that the leader had in use when the transfer began.
+  public var totalBytes: UInt64 = 0
+
+  /// The part of `total_bytes` that the member has received, or found in its own store.
+  public var presentBytes: UInt64 = 0
+
+  /// Bytes sent in this transfer, in both directions.
+  public var sentBytes: UInt64 = 0
+
+  /// Whether the last attempt has failed because the member's disk has too little room. The leader retries.
+  public var lacksSpace: Bool = false
+
+  /// With `lacks_space`: the member needs at least so many more bytes; 0 if unknown.
+  public var missingBytes: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1253,7 +1294,7 @@ nonisolated extension Blocktree_V1_ClusterMember: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_ClusterProgress: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterProgress"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}match_index\0\u{3}next_index\0\u{1}lag\0\u{3}silence_ms\0\u{1}replication\0\u{3}is_writable\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}match_index\0\u{3}next_index\0\u{1}lag\0\u{3}silence_ms\0\u{1}replication\0\u{3}is_writable\0\u{3}catch_up\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1267,12 +1308,17 @@ nonisolated extension Blocktree_V1_ClusterProgress: SwiftProtobuf.Message, Swift
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.silenceMs) }()
       case 5: try { try decoder.decodeSingularEnumField(value: &self.replication) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.isWritable) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._catchUp) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.matchIndex != 0 {
       try visitor.visitSingularUInt64Field(value: self.matchIndex, fieldNumber: 1)
     }
@@ -1291,6 +1337,9 @@ nonisolated extension Blocktree_V1_ClusterProgress: SwiftProtobuf.Message, Swift
     if self.isWritable != false {
       try visitor.visitSingularBoolField(value: self.isWritable, fieldNumber: 6)
     }
+    try { if let v = self._catchUp {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1301,6 +1350,62 @@ nonisolated extension Blocktree_V1_ClusterProgress: SwiftProtobuf.Message, Swift
     if lhs.silenceMs != rhs.silenceMs {return false}
     if lhs.replication != rhs.replication {return false}
     if lhs.isWritable != rhs.isWritable {return false}
+    if lhs._catchUp != rhs._catchUp {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterCatchUp: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterCatchUp"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}by_differences\0\u{3}total_bytes\0\u{3}present_bytes\0\u{3}sent_bytes\0\u{3}lacks_space\0\u{3}missing_bytes\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.byDifferences) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.totalBytes) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.presentBytes) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.sentBytes) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.lacksSpace) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.missingBytes) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.byDifferences != false {
+      try visitor.visitSingularBoolField(value: self.byDifferences, fieldNumber: 1)
+    }
+    if self.totalBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.totalBytes, fieldNumber: 2)
+    }
+    if self.presentBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.presentBytes, fieldNumber: 3)
+    }
+    if self.sentBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sentBytes, fieldNumber: 4)
+    }
+    if self.lacksSpace != false {
+      try visitor.visitSingularBoolField(value: self.lacksSpace, fieldNumber: 5)
+    }
+    if self.missingBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.missingBytes, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterCatchUp, rhs: Blocktree_V1_ClusterCatchUp) -> Bool {
+    if lhs.byDifferences != rhs.byDifferences {return false}
+    if lhs.totalBytes != rhs.totalBytes {return false}
+    if lhs.presentBytes != rhs.presentBytes {return false}
+    if lhs.sentBytes != rhs.sentBytes {return false}
+    if lhs.lacksSpace != rhs.lacksSpace {return false}
+    if lhs.missingBytes != rhs.missingBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

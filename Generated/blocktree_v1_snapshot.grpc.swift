@@ -82,6 +82,10 @@ extension Blocktree_V1_SnapshotService {
         /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
         /// > new store is durable. Until then, the receiver keeps its old store.
         /// > 
+        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > 
         /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
         /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
         /// > streams are refused with BUSY.
@@ -133,6 +137,10 @@ extension Blocktree_V1_SnapshotService {
         /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
         /// > new store is durable. Until then, the receiver keeps its old store.
         /// > 
+        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > 
         /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
         /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
         /// > streams are refused with BUSY.
@@ -181,6 +189,10 @@ extension Blocktree_V1_SnapshotService {
         /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
         /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
         /// > new store is durable. Until then, the receiver keeps its old store.
+        /// > 
+        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
         /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
         /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
@@ -280,6 +292,10 @@ extension Blocktree_V1_SnapshotService {
         /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
         /// > new store is durable. Until then, the receiver keeps its old store.
         /// > 
+        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > 
         /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
         /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
         /// > streams are refused with BUSY.
@@ -344,6 +360,10 @@ extension Blocktree_V1_SnapshotService {
         /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
         /// > new store is durable. Until then, the receiver keeps its old store.
         /// > 
+        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > 
         /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
         /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
         /// > streams are refused with BUSY.
@@ -400,6 +420,10 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
     /// > new store is durable. Until then, the receiver keeps its old store.
     /// > 
+    /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+    /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+    /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+    /// > 
     /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
     /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
     /// > streams are refused with BUSY.
@@ -449,6 +473,10 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
     /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
     /// > new store is durable. Until then, the receiver keeps its old store.
+    /// > 
+    /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+    /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+    /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
     /// > 
     /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
     /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new

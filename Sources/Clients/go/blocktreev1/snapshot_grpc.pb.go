@@ -25,6 +25,10 @@ type SnapshotServiceClient interface {
 	// last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
 	// new store is durable. Until then, the receiver keeps its old store.
 	//
+	// If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+	//
 	// A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
 	// from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
 	// streams are refused with BUSY.
@@ -90,6 +94,10 @@ type SnapshotServiceServer interface {
 	// the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
 	// last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
 	// new store is durable. Until then, the receiver keeps its old store.
+	//
+	// If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
+	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
+	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
 	//
 	// A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
 	// from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
