@@ -1656,11 +1656,71 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
     set {_uniqueStorage()._endsExplicitly = newValue}
   }
 
+  /// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
+  public var prepared: Blocktree_V1_PreparedFile {
+    get {_storage._prepared ?? Blocktree_V1_PreparedFile()}
+    set {_uniqueStorage()._prepared = newValue}
+  }
+  /// Returns true if `prepared` has been explicitly set.
+  public var hasPrepared: Bool {_storage._prepared != nil}
+  /// Clears the value of `prepared`. Subsequent reads from it will return its default value.
+  public mutating func clearPrepared() {_uniqueStorage()._prepared = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A new file that a client has shown to its programs before storing it. Earlier releases ignore this message: the
+/// answer says which id and attributes the file has.
+public nonisolated struct Blocktree_V1_PreparedFile: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// An id from `OpenFileResponse.first_reserved_id`. The file gets another id if the answering process has not reserved
+  /// this one for the caller, if a request has used it before, or if another generation stores the file.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The path of the group; empty for the group of the directory.
+  public var group: String = String()
+
+  /// The twelve mode bits, instead of those in the request, which must be safe without `group`.
+  public var mode: UInt32 {
+    get {_mode ?? 0}
+    set {_mode = newValue}
+  }
+  /// Returns true if `mode` has been explicitly set.
+  public var hasMode: Bool {self._mode != nil}
+  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
+  public mutating func clearMode() {self._mode = nil}
+
+  /// The time of the last read.
+  public var accessed: Blocktree_V1_FileTime {
+    get {_accessed ?? Blocktree_V1_FileTime()}
+    set {_accessed = newValue}
+  }
+  /// Returns true if `accessed` has been explicitly set.
+  public var hasAccessed: Bool {self._accessed != nil}
+  /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
+  public mutating func clearAccessed() {self._accessed = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+  fileprivate var _mode: UInt32? = nil
+  fileprivate var _accessed: Blocktree_V1_FileTime? = nil
 }
 
 /// Attributes to set together with data. Absent ones stay. The caller needs the same permissions as for SetAttributes;
@@ -1903,6 +1963,12 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
     set {_uniqueStorage()._proof = newValue}
   }
 
+  /// With `creates`: whether to reserve ids for further files, if this request creates the file.
+  public var reservesIds: Bool {
+    get {_storage._reservesIds}
+    set {_uniqueStorage()._reservesIds = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1944,11 +2010,26 @@ public nonisolated struct Blocktree_V1_OpenFileResponse: Sendable {
   /// The value for `OpenFileRequest.proof`. At most 16,384 bytes. Empty from earlier releases.
   public var proof: Data = Data()
 
+  /// With `reserves_ids`: the first of several ids with consecutive inode numbers, for `PreparedFile.file_id`. The
+  /// process remembers the last 32 reservations of a principal, and 4,096 in all, until it ends.
+  public var firstReservedID: Blocktree_V1_FileId {
+    get {_firstReservedID ?? Blocktree_V1_FileId()}
+    set {_firstReservedID = newValue}
+  }
+  /// Returns true if `firstReservedID` has been explicitly set.
+  public var hasFirstReservedID: Bool {self._firstReservedID != nil}
+  /// Clears the value of `firstReservedID`. Subsequent reads from it will return its default value.
+  public mutating func clearFirstReservedID() {self._firstReservedID = nil}
+
+  /// The number of these ids, at most 1,024. 0 if none were reserved, and from earlier releases.
+  public var reservedIDCount: UInt32 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _firstReservedID: Blocktree_V1_FileId? = nil
 }
 
 /// Renews the leases of open files.
@@ -5216,7 +5297,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{2}\u{b}prepared\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5240,6 +5321,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _isFirstAttempt: Bool = false
     var _announcedByteCount: UInt64? = nil
     var _endsExplicitly: Bool = false
+    var _prepared: Blocktree_V1_PreparedFile? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5271,6 +5353,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _isFirstAttempt = source._isFirstAttempt
       _announcedByteCount = source._announcedByteCount
       _endsExplicitly = source._endsExplicitly
+      _prepared = source._prepared
     }
   }
 
@@ -5310,6 +5393,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
         case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
         case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
+        case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
         default: break
         }
       }
@@ -5385,6 +5469,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       if _storage._endsExplicitly != false {
         try visitor.visitSingularBoolField(value: _storage._endsExplicitly, fieldNumber: 49)
       }
+      try { if let v = _storage._prepared {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 60)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5415,10 +5502,60 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
         if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
         if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
+        if _storage._prepared != rhs_storage._prepared {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_PreparedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".PreparedFile"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}group\0\u{1}mode\0\u{1}accessed\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.group) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._accessed) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.group.isEmpty {
+      try visitor.visitSingularStringField(value: self.group, fieldNumber: 2)
+    }
+    try { if let v = self._mode {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._accessed {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_PreparedFile, rhs: Blocktree_V1_PreparedFile) -> Bool {
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.group != rhs.group {return false}
+    if lhs._mode != rhs._mode {return false}
+    if lhs._accessed != rhs._accessed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5607,7 +5744,7 @@ nonisolated extension Blocktree_V1_TruncateResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".OpenFileRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}writes\0\u{1}creates\0\u{1}mode\0\u{1}owner\0\u{1}exclusive\0\u{3}exact_mode\0\u{1}operation\0\u{1}unix\0\u{1}known\0\u{1}proof\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}writes\0\u{1}creates\0\u{1}mode\0\u{1}owner\0\u{1}exclusive\0\u{3}exact_mode\0\u{1}operation\0\u{1}unix\0\u{1}known\0\u{1}proof\0\u{3}reserves_ids\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5621,6 +5758,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
     var _unix: Blocktree_V1_UnixAttributes? = nil
     var _known: Blocktree_V1_KnownFile? = nil
     var _proof: Data = Data()
+    var _reservesIds: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5642,6 +5780,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
       _unix = source._unix
       _known = source._known
       _proof = source._proof
+      _reservesIds = source._reservesIds
     }
   }
 
@@ -5671,6 +5810,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._unix) }()
         case 10: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
         case 11: try { try decoder.decodeSingularBytesField(value: &_storage._proof) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._reservesIds) }()
         default: break
         }
       }
@@ -5716,6 +5856,9 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
       if !_storage._proof.isEmpty {
         try visitor.visitSingularBytesField(value: _storage._proof, fieldNumber: 11)
       }
+      if _storage._reservesIds != false {
+        try visitor.visitSingularBoolField(value: _storage._reservesIds, fieldNumber: 12)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5736,6 +5879,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
         if _storage._unix != rhs_storage._unix {return false}
         if _storage._known != rhs_storage._known {return false}
         if _storage._proof != rhs_storage._proof {return false}
+        if _storage._reservesIds != rhs_storage._reservesIds {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5747,7 +5891,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Blocktree_V1_OpenFileResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".OpenFileResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}open_file\0\u{3}lease_ms\0\u{1}info\0\u{3}was_made\0\u{1}holder\0\u{3}orders_writes\0\u{1}proof\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}open_file\0\u{3}lease_ms\0\u{1}info\0\u{3}was_made\0\u{1}holder\0\u{3}orders_writes\0\u{1}proof\0\u{3}first_reserved_id\0\u{3}reserved_id_count\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5762,6 +5906,8 @@ nonisolated extension Blocktree_V1_OpenFileResponse: SwiftProtobuf.Message, Swif
       case 5: try { try decoder.decodeSingularBytesField(value: &self.holder) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.ordersWrites) }()
       case 7: try { try decoder.decodeSingularBytesField(value: &self.proof) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._firstReservedID) }()
+      case 9: try { try decoder.decodeSingularUInt32Field(value: &self.reservedIDCount) }()
       default: break
       }
     }
@@ -5793,6 +5939,12 @@ nonisolated extension Blocktree_V1_OpenFileResponse: SwiftProtobuf.Message, Swif
     if !self.proof.isEmpty {
       try visitor.visitSingularBytesField(value: self.proof, fieldNumber: 7)
     }
+    try { if let v = self._firstReservedID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    if self.reservedIDCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.reservedIDCount, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5804,6 +5956,8 @@ nonisolated extension Blocktree_V1_OpenFileResponse: SwiftProtobuf.Message, Swif
     if lhs.holder != rhs.holder {return false}
     if lhs.ordersWrites != rhs.ordersWrites {return false}
     if lhs.proof != rhs.proof {return false}
+    if lhs._firstReservedID != rhs._firstReservedID {return false}
+    if lhs.reservedIDCount != rhs.reservedIDCount {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
