@@ -90,6 +90,10 @@ public struct Client: FileOperations {
   /// their locks remain until they are taken over or their lease ends.
   package var reopensFiles = false
 
+  /// Whether small reads, writes and changes of attributes share one stream. With many in flight, that takes a fraction
+  /// of the processor time of separate calls.
+  package var batchesOperations: Bool = false
+
   /// How many seconds removed and replaced files stay in the trash if no directory has a rule for it; 0 to follow
   /// ``ClientConfiguration/keepsReplacedFiles``. Shared by all copies of the client.
   package var trashRetentionSeconds: UInt32 {

@@ -83,7 +83,9 @@ package enum LocalFile {
   /// Whether a file has extended attributes, such as an access list or a capability. Security labels that the system
   /// gives to every file do not count.
   package static func hasExtendedAttributes(_ path: String) -> Bool {
-    guard let listAttributes = self.listAttributes else { return false }
+    guard let listAttributes = self.listAttributes, self.withPath(path, { listAttributes($0, nil, 0) }) != 0 else {
+      return false
+    }
     var buffer = [CChar](repeating: 0, count: 1 << 16)
     let count = self.withPath(path) { listAttributes($0, &buffer, buffer.count) }
     guard count > 0 else { return count < 0 && errno == ERANGE }
@@ -117,9 +119,12 @@ package enum LocalFile {
     let descriptor = try self.open(path, O_RDONLY | (followsLink ? 0 : O_NOFOLLOW))
     defer { self.close(descriptor) }
     var bytes: [UInt8] = []
+    // Only an estimate: the file may grow, and some files report no size.
+    let size: Int = Int(clamping: try self.describe(descriptor, path).size)
     while true {
+      let count: Int = min(limit + 1 - bytes.count, max(size - bytes.count, size == 0 ? 1 << 16 : 1 << 12))
       let part: Data
-      do { part = try self.read(descriptor, count: limit + 1 - bytes.count) } catch let error as BlocktreeError {
+      do { part = try self.read(descriptor, count: count) } catch let error as BlocktreeError {
         throw error.replacingPath(path)
       }
       if part.isEmpty { return bytes }

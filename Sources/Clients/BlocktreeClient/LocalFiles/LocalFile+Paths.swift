@@ -19,7 +19,8 @@ extension LocalFile {
 
   /// Calls `body` with a path for system calls. ``LocalNameEncoding`` converts each name to its original bytes.
   package static func withPath<Result>(_ path: String, _ body: (UnsafePointer<CChar>) -> Result) -> Result {
-    body(BlocktreeError.systemPath(path))
+    // The characters for raw bytes begin with 0xEE in UTF-8.
+    path.withCString { strchr($0, 0xEE) == nil } ? path.withCString(body) : body(BlocktreeError.systemPath(path))
   }
 
   /// Splits a path into its directory and its last name.

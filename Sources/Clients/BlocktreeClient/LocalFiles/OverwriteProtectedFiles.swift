@@ -27,7 +27,12 @@ package final class OverwriteProtectedFiles: Sendable {
     }
   }
 
-  private static func identity(_ path: String) -> LocalFile.Identity? { try? LocalFile.describe(path).identity }
+  private static func identity(_ path: String) -> LocalFile.Identity? {
+    var status = stat()
+    guard LocalFile.withPath(path, { lstat($0, &status) }) == 0 else { return nil }
+    return LocalFile.Identity(
+      device: UInt64(truncatingIfNeeded: status.st_dev), number: UInt64(truncatingIfNeeded: status.st_ino))
+  }
 
   /// Whether this command has written the file at a path.
   package func contains(_ path: String) -> Bool {

@@ -5,31 +5,43 @@ internal import Transport
 
 extension Client {
   public func perform(_ request: FileRequest) async throws -> FileResponse {
-    try await self.core.performRouted(request, timeout: self.timeout) { request, attempt in
-      try await Self.perform(request, in: &attempt)
+    // Only separate calls carry a trace.
+    let batches: Bool = self.batchesOperations && self.core.configuration.traceparent == nil
+    let streams: SharedFileOperationStreams? = batches ? self.core.shared.fileOperationStreams : nil
+    return try await self.core.performRouted(request, timeout: self.timeout) { request, attempt in
+      try await Self.perform(request, in: &attempt, streams)
     }
   }
 
   /// Performs a request at one cluster.
-  static func perform(_ request: FileRequest, in attempt: inout ClusterAttempt) async throws -> FileResponse {
+  static func perform(
+    _ request: FileRequest, in attempt: inout ClusterAttempt, _ streams: SharedFileOperationStreams? = nil
+  ) async throws -> FileResponse {
     guard request.takesOperationID else {
       return FileResponse(
         result: try await attempt.call(isRepeatable: { request.isRepeatable }) { connection, options in
-          try await request.send(over: connection, options)
+          try await request.send(over: connection, options, streams)
         })
     }
     let result = try await attempt.callWithOperationID(isRepeatable: { $0 != nil || request.isRepeatable }) {
       id, connection, options in
       var numbered = request
       numbered.id = id
-      return try await numbered.send(over: connection, options)
+      return try await numbered.send(over: connection, options, streams)
     }
     return FileResponse(result: result)
   }
 }
 
 extension FileRequest {
-  fileprivate func send(over connection: NodeConnection, _ options: CallOptions) async throws -> FileMessage.Outcome {
-    try await connection.withStallTimeout(options) { try await self.call.send(over: connection, $0) }
+  fileprivate func send(
+    over connection: NodeConnection, _ options: CallOptions, _ streams: SharedFileOperationStreams?
+  ) async throws -> FileMessage.Outcome {
+    if let streams, let message = self.call as? any OpenFileMessage,
+      !SharedFileOperationStreams.isLarge(message.transferByteCount)
+    {
+      return try await streams.perform(message, over: connection, options)
+    }
+    return try await connection.withStallTimeout(options) { try await self.call.send(over: connection, $0) }
   }
 }

@@ -26,8 +26,15 @@ package struct DownloadCopy: Sendable {
     self.replacesFiles = replacesFiles
   }
 
-  private static let filesAtOnce = 16
-  private static let singleRequestByteCountMax: UInt64 = 256 << 10
+  /// Directories up to this size are listed together with their siblings.
+  private static let smallDirectoryByteCountMax: UInt64 = 16 << 10
+
+  private struct SmallFile: Sendable {
+    let remote: RemotePath
+    let local: String
+    let size: UInt64
+    let arrival: LocalWriteOptions
+  }
 
   /// A file or directory to copy, and its destination.
   private struct Item {
@@ -37,6 +44,8 @@ package struct DownloadCopy: Sendable {
     var info: FileInfo?
     /// Whether the user named the file itself, not a directory above it.
     let isNamed: Bool
+    /// The result of listing the directory together with its siblings; nil if that was not tried.
+    var listing: Result<[DirectoryEntry], any Error>?
   }
 
   private struct Directory {
@@ -124,18 +133,18 @@ package struct DownloadCopy: Sendable {
 
   /// Copies all items except those that must wait. Returns when they have arrived.
   private func copy(_ items: [Item], _ deferredSteps: inout DeferredSteps) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      var jobs = TaskLimiter(limit: Self.filesAtOnce)
+    try await withThrowingTaskGroup(of: Int?.self) { group in
+      var jobs = CopyJobs<SmallFile> { try await self.copyBatch($0) }
       for item in items { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
-      try await group.waitForAll()
+      try await jobs.waitForAll(in: &group)
     }
     for link in deferredSteps.links { try await self.makeLink(link) }
     deferredSteps.links = []
   }
 
   private func copyTree(
-    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
-    _ group: inout ThrowingTaskGroup<Void, any Error>
+    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<SmallFile>,
+    _ group: inout CopyJobs<SmallFile>.Group
   ) async throws {
     guard deferredSteps.reserveName(item.local) else { return deferredSteps.postponedItems.append(item) }
     do {
@@ -160,8 +169,8 @@ package struct DownloadCopy: Sendable {
   }
 
   private func copy(
-    _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
-    _ group: inout ThrowingTaskGroup<Void, any Error>
+    _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<SmallFile>,
+    _ group: inout CopyJobs<SmallFile>.Group
   ) async throws {
     let (remote, local) = (item.remote, item.local)
     if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
@@ -171,11 +180,15 @@ package struct DownloadCopy: Sendable {
       // The user may have closed an existing directory, so it keeps its permissions.
       let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local) }
       deferredSteps.directories.append(Directory(path: local, info: info, isNew: isNew))
-      for entry in try await withErrorPath(remote.text, { try await self.source.entries(of: remote.text) }) {
-        let inside = Item(
-          remote: remote.appending(entry.name), local: LocalPath.join(local, entry.name), info: entry.info,
-          isNamed: false)
-        try await self.copyTree(inside, &deferredSteps, &jobs, &group)
+      let entries: [DirectoryEntry] = try await withErrorPath(remote.text) {
+        if let listing = item.listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
+      }
+      for page in entries.pages {
+        var items: [Item] = page.map {
+          Item(remote: remote.appending($0.name), local: LocalPath.join(local, $0.name), info: $0.info, isNamed: false)
+        }
+        await self.listSmallDirectories(among: &items)
+        for inside in items { try await self.copyTree(inside, &deferredSteps, &jobs, &group) }
       }
     case .symbolicLink:
       let target = try await withErrorPath(remote.text) { try await self.source.readSymbolicLink(remote.text) }
@@ -192,9 +205,13 @@ package struct DownloadCopy: Sendable {
       }
       let arrival = LocalWriteOptions(
         isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
+      if info.size <= CopyLimits.smallFileByteCountMax, self.source.batchClient != nil {
+        let file = SmallFile(remote: remote, local: local, size: info.size, arrival: arrival)
+        return try await jobs.add(file, byteCount: info.size, to: &group)
+      }
       try await jobs.add(to: &group) {
         do {
-          try await self.copyFile(remote, info, local, arrival)
+          try await self.copyFile(remote, local, arrival)
         } catch {
           try self.results.reportError(error)
         }
@@ -202,33 +219,62 @@ package struct DownloadCopy: Sendable {
     }
   }
 
-  private func copyFile(
-    _ remote: RemotePath, _ info: FileInfo, _ local: String, _ arrival: LocalWriteOptions
-  ) async throws {
+  private func listSmallDirectories(among items: inout [Item]) async {
+    let indices: [Int] = items.indices.filter {
+      guard let info = items[$0].info else { return false }
+      return info.type == .directory && info.size <= Self.smallDirectoryByteCountMax
+    }
+    guard indices.count > 1, let client = self.source.batchClient else { return }
+    let listings = await indices.map { items[$0].remote.text }.concurrentResults { try await client.entries(of: $0) }
+    for (index, listing) in zip(indices, listings) { items[index].listing = listing }
+  }
+
+  private func copyFile(_ remote: RemotePath, _ local: String, _ arrival: LocalWriteOptions) async throws {
     let copied = try await withErrorPath(remote.text) {
-      if info.size <= Self.singleRequestByteCountMax, let copied = try await self.copySmall(remote, local, arrival) {
-        return copied
-      }
-      return try await self.source.downloadFile(
+      try await self.source.downloadFile(
         remote.text, toFile: local, arrival, progress: self.progress.makeFileCallback())
     }
     self.progress.addFile()
     self.results.add(local: local, remote: remote.text, copied)
   }
 
-  /// Copies a small file in one piece. Returns nil, and writes nothing, if the file has grown meanwhile, or if this
-  /// would not be faster.
-  private func copySmall(
-    _ remote: RemotePath, _ local: String, _ arrival: LocalWriteOptions
-  ) async throws -> FileInfo? {
-    guard let file = try await self.source.readStart(of: remote.text, count: Int(Self.singleRequestByteCountMax)),
-      file.info.size == UInt64(file.bytes.count)
-    else { return nil }
-    try await LocalFile.onThread {
-      try LocalFile.writeWhole(file.bytes, to: local, CopiedAttributes(file.info), arrival)
+  /// Copies small files with one request each.
+  private func copyBatch(_ files: [SmallFile]) async throws {
+    guard var client = self.source.batchClient else { return }
+    client.batchesOperations = files.count > 1
+    let contents: [Result<FileBytes, any Error>] = await client.onEventLoop { [client] in
+      await files.concurrentResults { file in
+        try await withErrorPath(file.remote.text) {
+          try await client.readBytes(file.remote.text, count: max(1, Int(file.size)))
+        }
+      }
     }
-    self.progress.add(UInt64(file.bytes.count))
-    return file.info
+    let grown: [SmallFile] = try await LocalFile.onThread {
+      var grown: [SmallFile] = []
+      for (file, content) in zip(files, contents) {
+        do {
+          if try !self.writeIfComplete(content.get(), to: file) { grown.append(file) }
+        } catch {
+          try self.results.reportError(error)
+        }
+      }
+      return grown
+    }
+    for file in grown {
+      do { try await self.copyFile(file.remote, file.local, file.arrival) } catch {
+        try self.results.reportError(error)
+      }
+    }
+  }
+
+  /// Returns false, and writes nothing, if the file has grown since it was listed. Blocks.
+  private func writeIfComplete(_ content: FileBytes, to file: SmallFile) throws -> Bool {
+    guard content.info.size == UInt64(content.bytes.count) else { return false }
+    try LocalFile.writeWhole(content.bytes, to: file.local, CopiedAttributes(content.info), file.arrival)
+    self.progress.add(content.info.size)
+    self.progress.addFile()
+    self.results.add(local: file.local, remote: file.remote.text, content.info)
+    return true
   }
 
   /// Makes a hard link. If that fails, for example because the disk does not support links, copies the file again.
@@ -243,7 +289,7 @@ package struct DownloadCopy: Sendable {
         self.results.add(local: link.local, remote: link.remote.text, link.info)
       } else {
         let arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
-        try await self.copyFile(link.remote, link.info, link.local, arrival)
+        try await self.copyFile(link.remote, link.local, arrival)
       }
     } catch {
       try self.results.reportError(error)

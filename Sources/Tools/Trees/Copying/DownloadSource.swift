@@ -12,8 +12,8 @@ package protocol DownloadSource: Sendable {
 
   func readSymbolicLink(_ path: String) async throws -> String
 
-  /// Reads the beginning of a file with a single request; nil if ``downloadFile(_:toFile:_:progress:)`` is as fast.
-  func readStart(of path: String, count: Int) async throws -> FileBytes?
+  /// The client for requests in batches; nil if ``downloadFile(_:toFile:_:progress:)`` is as fast.
+  var batchClient: Client? { get }
 
   func downloadFile(
     _ path: String, toFile destination: String, _ options: LocalWriteOptions,
@@ -28,9 +28,7 @@ extension Client: DownloadSource {
     return entries
   }
 
-  package func readStart(of path: String, count: Int) async throws -> FileBytes? {
-    try await self.readBytes(path, count: count)
-  }
+  package var batchClient: Client? { self }
 }
 
 /// The files in a backup.
@@ -64,7 +62,7 @@ package struct BackupDownloadSource: DownloadSource {
     try await self.read(path) { try await self.tree.readSymbolicLink($0) }
   }
 
-  package func readStart(of path: String, count: Int) -> FileBytes? { nil }
+  package var batchClient: Client? { nil }
 
   package func downloadFile(
     _ path: String, toFile destination: String, _ options: LocalWriteOptions,

@@ -8,7 +8,7 @@ private import Synchronization
 /// In recursive copies, the destination becomes like the source: an existing symbolic link with the name of a file is
 /// replaced, not followed, and so is a read-only file of the caller. Only links that the user named are followed.
 package struct UploadCopy: Sendable {
-  let client: Client
+  private(set) var client: Client
   let results: CopyResults
   let progress: any CopyProgress
   let isRecursive: Bool
@@ -42,10 +42,6 @@ package struct UploadCopy: Sendable {
     }
   }
 
-  /// The maximum number of files copied in parallel.
-  private static let filesAtOnce = 16
-  /// Larger files get a stream of their own.
-  private static let singleRequestByteCountMax = 256 << 10
   /// A process stores larger files in several commits.
   private static let singleCommitByteCountMax = 2 << 20
 
@@ -53,13 +49,28 @@ package struct UploadCopy: Sendable {
   private struct Item: Sendable {
     let pair: Pair
     let description: LocalFile.Description
+    var hasExtendedAttributes: Bool = false
+    /// The result of creating the directory together with its siblings; nil if that was not tried.
+    var creation: Result<(info: FileInfo, isNew: Bool), any Error>?
 
+    var isSmallFile: Bool {
+      self.description.kind == .file && !self.description.isSparse
+        && self.description.size <= CopyLimits.smallFileByteCountMax
+    }
     var remote: RemotePath { self.pair.remote }
     var local: String { self.pair.local }
 
     /// Whether the file is read-only and has further names. Adding a name needs permission to write the file.
     var isLinkedReadOnly: Bool { self.description.linkCount > 1 && self.description.mode.rawValue & 0o200 == 0 }
   }
+
+  /// The content of an item that one request can copy.
+  private enum SmallContent: Sendable {
+    case file([UInt8], hasChanged: Bool)
+    case symbolicLink(target: String)
+  }
+
+  private typealias Copied = (info: FileInfo, hasChanged: Bool)
 
   /// The steps to perform after all files were copied.
   private struct DeferredSteps {
@@ -76,18 +87,69 @@ package struct UploadCopy: Sendable {
   package func run(_ pairs: [Pair]) async throws {
     var deferredSteps = DeferredSteps()
     if pairs.count > 1 { deferredSteps.written = [] }
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      var jobs = TaskLimiter(limit: Self.filesAtOnce)
-      for pair in pairs { try await self.copyTree(pair, isTop: true, &deferredSteps, &jobs, &group) }
-      try await group.waitForAll()
+    try await withThrowingTaskGroup(of: Int?.self) { group in
+      var jobs = CopyJobs<Item> { try await self.copyBatch($0) }
+      for page in pairs.pages {
+        for item in try await self.describe(page) {
+          try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
+        }
+      }
+      try await jobs.waitForAll(in: &group)
     }
     for (item, first) in deferredSteps.pendingHardLinks { try await self.link(item, to: first) }
     for item in deferredSteps.hardLinkTargets.values where item.isLinkedReadOnly {
       try await self.setAttributes(item)
     }
-    for directory in deferredSteps.directories.reversed() {
-      try await self.setAttributes(directory.item, of: directory.info)
+    // Deeper directories come first, because the mode of a directory may close it. The first source of a path counts.
+    var paths: Set<RemotePath> = []
+    let levels = Dictionary(grouping: deferredSteps.directories.filter { paths.insert($0.item.remote).inserted }) {
+      $0.item.remote.text.utf8.split(separator: UInt8(ascii: "/")).count
     }
+    for (_, directories) in levels.sorted(by: { $0.key > $1.key }) {
+      for page in directories.pages {
+        for result in await self.performTogether(page, { try await $0.setAttributes($1.item, of: $1.info) }) {
+          try result.get()
+        }
+      }
+    }
+  }
+
+  /// Runs `body` for all elements at once, with a copy whose requests share messages.
+  private func performTogether<Element: Sendable, Value: Sendable>(
+    _ elements: [Element], _ body: @escaping @Sendable (UploadCopy, Element) async throws -> Value
+  ) async -> [Result<Value, any Error>] {
+    if elements.isEmpty { return [] }
+    var copy: UploadCopy = self
+    copy.client.batchesOperations = elements.count > 1
+    return await self.client.onEventLoop { [copy] in await elements.concurrentResults { try await body(copy, $0) } }
+  }
+
+  /// Reports the pairs that cannot be described, and leaves them out.
+  private func describe(_ pairs: [Pair]) async throws -> [Item] {
+    try await LocalFile.onThread {
+      try pairs.compactMap { pair -> Item? in
+        do {
+          // Follow a link that the user named, except in recursive copies.
+          return Item(
+            pair: pair, description: try LocalFile.describe(pair.local, followsLink: !self.isRecursive),
+            hasExtendedAttributes: self.keepsAttributes && LocalFile.hasExtendedAttributes(pair.local))
+        } catch {
+          try self.results.reportError(error)
+          return nil
+        }
+      }
+    }
+  }
+
+  /// Describes an item again, because it may have waited long for its turn. Blocks.
+  private func refresh(_ item: Item) throws -> Item {
+    let description = try LocalFile.describe(item.local, followsLink: !self.isRecursive)
+    guard description.kind == item.description.kind else { throw Self.changedWhileRead(item) }
+    return Item(pair: item.pair, description: description)
+  }
+
+  private static func changedWhileRead(_ item: Item) -> CommandFailure {
+    CommandFailure("\(item.local): the file changed while it was being read; copy it again")
   }
 
   /// - Parameter info: the current details of the file or directory, if known.
@@ -108,19 +170,11 @@ package struct UploadCopy: Sendable {
   }
 
   private func copyTree(
-    _ pair: Pair, isTop: Bool, _ deferredSteps: inout DeferredSteps, _ jobs: inout TaskLimiter,
-    _ group: inout ThrowingTaskGroup<Void, any Error>
+    _ item: Item, isTop: Bool, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<Item>,
+    _ group: inout CopyJobs<Item>.Group
   ) async throws {
-    let (local, remote) = (pair.local, pair.remote)
+    let (local, remote, description) = (item.local, item.remote, item.description)
     do {
-      // Follow a link that the user named, except in recursive copies.
-      let follows = isTop && !self.isRecursive
-      let keepsAttributes = self.keepsAttributes
-      let (description, hasMore) = try await LocalFile.onThread {
-        let description = try LocalFile.describe(local, followsLink: follows)
-        return (description, keepsAttributes && LocalFile.hasExtendedAttributes(local))
-      }
-      let item = Item(pair: pair, description: description)
       if description.kind != .directory, deferredSteps.written?.insert(remote).inserted == false {
         throw CommandFailure(
           "\(local): this was not copied, as it would overwrite \(remote), which was just written; copy it elsewhere"
@@ -135,32 +189,48 @@ package struct UploadCopy: Sendable {
           }
           deferredSteps.hardLinkTargets[description.identity] = item
         }
-        try await jobs.add(to: &group) { try await self.copyFile(item) }
+        guard item.isSmallFile else { fallthrough }
+        try await jobs.add(item, byteCount: description.size, to: &group)
       case .other where isTop:
         try await jobs.add(to: &group) { try await self.copyFile(item) }
       case .symbolicLink:
-        let target = try await LocalFile.onThread { try LocalFile.readSymbolicLink(local) }
-        let info = try await withErrorPath(remote.text, isNew: true) {
-          try await self.makeSymbolicLink(item, to: target)
-        }
-        self.results.add(local: local, remote: remote.text, info)
+        try await jobs.add(item, byteCount: 0, to: &group)
       case .directory:
         guard self.isRecursive else { throw CommandFailure("\(local): this is a directory; use -r to copy it") }
-        let (info, isNew) = try await withErrorPath(remote.text, isNew: true) { try await self.makeDirectory(item) }
-        deferredSteps.directories.append((item, info))
-        for name in try await LocalFile.onThread({ try LocalFile.list(local) }) {
-          let inside = Pair(
-            local: LocalPath.join(local, name), remote: remote.appending(name), isDestinationExplicit: false,
-            directory: isNew ? info : nil)
-          try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group)
-        }
+        try await self.copyDirectory(item, &deferredSteps, &jobs, &group)
       case .other:
         return self.results.recordUncopied(.special(description.specialTypeName), of: local)
       }
-      if keepsAttributes, description.owner != LocalFile.userID { self.results.recordUncopied(.owner, of: local) }
-      if hasMore { self.results.recordUncopied(.extendedAttributes, of: local) }
+      if self.keepsAttributes, description.owner != LocalFile.userID { self.results.recordUncopied(.owner, of: local) }
+      if item.hasExtendedAttributes { self.results.recordUncopied(.extendedAttributes, of: local) }
     } catch {
       try self.results.reportError(error)
+    }
+  }
+
+  private func copyDirectory(
+    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<Item>,
+    _ group: inout CopyJobs<Item>.Group
+  ) async throws {
+    // A file of an earlier source keeps the name.
+    if deferredSteps.written?.contains(item.remote) == true { try await jobs.waitForAll(in: &group) }
+    let (info, isNew) = try await withErrorPath(item.remote.text, isNew: true) {
+      if let creation = item.creation { try creation.get() } else { try await self.makeDirectory(item) }
+    }
+    deferredSteps.directories.append((item, info))
+    for names in try await LocalFile.onThread({ try LocalFile.list(self.refresh(item).local) }).pages {
+      var items: [Item] = try await self.describe(
+        names.map { name in
+          Pair(
+            local: LocalPath.join(item.local, name), remote: item.remote.appending(name), isDestinationExplicit: false,
+            directory: isNew ? info : nil)
+        })
+      let indices: [Int] = items.indices.filter {
+        items[$0].description.kind == .directory && deferredSteps.written?.contains(items[$0].remote) != true
+      }
+      let creations = await self.performTogether(indices.map { items[$0] }) { try await $0.makeDirectory($1) }
+      for (index, creation) in zip(indices, creations) { items[index].creation = creation }
+      for inside in items { try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group) }
     }
   }
 
@@ -231,11 +301,36 @@ package struct UploadCopy: Sendable {
 
   // MARK: Files
 
+  /// Copies small files and symbolic links.
+  private func copyBatch(_ items: [Item]) async throws {
+    let contents = try await LocalFile.onThread { items.map { item in Result { try self.readSmall(item) } } }
+    let copies = await self.performTogether(contents) { copy, content -> Copied? in
+      guard let (item, content) = try content.get() else { return nil }
+      return try await withErrorPath(item.remote.text, isNew: true) { try await copy.copySmall(content, of: item) }
+    }
+    for (item, copy) in zip(items, copies) {
+      do {
+        if let copied = try copy.get() { try self.record(copied, of: item) } else { try await self.copyFile(item) }
+      } catch {
+        try self.results.reportError(error)
+      }
+    }
+  }
+
+  private func record(_ copied: Copied, of item: Item) throws {
+    if item.description.kind != .symbolicLink { self.progress.addFile() }
+    self.results.add(local: item.local, remote: item.remote.text, copied.info)
+    if item.description.linkCount > 1 { self.copiedNames.insert(item.remote) }
+    if copied.hasChanged { throw Self.changedWhileRead(item) }
+  }
+
   private func copyFile(_ item: Item) async throws {
     let (local, remote) = (item.local, item.remote)
     do {
-      let (info, hasChanged) = try await withErrorPath(remote.text, isNew: true) {
-        if let copied = try await self.copySmall(item) { return copied }
+      let copied: Copied = try await withErrorPath(remote.text, isNew: true) {
+        if let (item, content) = try await LocalFile.onThread({ try self.readSmall(item) }) {
+          return try await self.copySmall(content, of: item)
+        }
         try await self.requireSizeWithinLimits(item)
         let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.makeFileCallback())
         var copied = try await self.client.uploadFile(
@@ -246,12 +341,7 @@ package struct UploadCopy: Sendable {
         }
         return copied
       }
-      self.progress.addFile()
-      self.results.add(local: local, remote: remote.text, info)
-      if item.description.linkCount > 1 { self.copiedNames.insert(remote) }
-      if hasChanged {
-        throw CommandFailure("\(local): the file changed while it was being read; copy it again")
-      }
+      try self.record(copied, of: item)
     } catch {
       try self.results.reportError(error)
     }
@@ -295,22 +385,30 @@ package struct UploadCopy: Sendable {
     return FileMode(rawValue: item.isLinkedReadOnly && self.isRecursive ? mode | 0o200 : mode)
   }
 
-  /// Copies a small file in one request. Nil if the file is larger or sparse.
-  private func copySmall(_ item: Item) async throws -> (info: FileInfo, hasChanged: Bool)? {
-    let (local, description) = (item.local, item.description)
-    guard description.kind == .file, !description.isSparse, description.size <= Self.singleRequestByteCountMax else {
-      return nil
+  /// Reads an item, and describes it again. Nil if it is large or sparse. Blocks.
+  private func readSmall(_ item: Item) throws -> (Item, SmallContent)? {
+    let item: Item = try self.refresh(item)
+    if item.description.kind == .symbolicLink {
+      return (item, .symbolicLink(target: try LocalFile.readSymbolicLink(item.local)))
     }
-    let follows = !self.isRecursive
-    let read = try await LocalFile.onThread {
-      try LocalFile.readWholeIfSmall(local, limit: Self.singleRequestByteCountMax, followsLink: follows).map { bytes in
-        (bytes, description.hasChanged(until: try LocalFile.describe(local, followsLink: follows)))
-      }
+    guard item.isSmallFile,
+      let bytes = try LocalFile.readWholeIfSmall(
+        item.local, limit: CopyLimits.smallFileByteCountMax, followsLink: !self.isRecursive)
+    else { return nil }
+    return (item, .file(bytes, hasChanged: item.description.hasChanged(until: try self.refresh(item).description)))
+  }
+
+  private func copySmall(_ content: SmallContent, of item: Item) async throws -> Copied {
+    switch content {
+    case .file(let bytes, let hasChanged): (try await self.copySmallFile(bytes, of: item), hasChanged)
+    case .symbolicLink(let target): (try await self.makeSymbolicLink(item, to: target), false)
     }
-    guard let (bytes, hasChanged) = read else { return nil }
+  }
+
+  private func copySmallFile(_ bytes: [UInt8], of item: Item) async throws -> FileInfo {
     defer { self.progress.add(UInt64(bytes.count)) }
     let path = item.remote.text
-    let modified = self.keepsAttributes ? CopiedAttributes(description).modified : nil
+    let modified = self.keepsAttributes ? CopiedAttributes(item.description).modified : nil
     let mode = try await UploadedMode(
       self.mode(of: item), isKept: self.keepsAttributes, at: path, followsLink: !self.replacesByName(item),
       in: item.pair.directory, self.client)
@@ -319,7 +417,7 @@ package struct UploadCopy: Sendable {
       await mode.restoreFormerPermissions(at: path, self.client)
       throw error
     }
-    return (try await mode.complete(info, at: path, modified: modified, self.client), hasChanged)
+    return try await mode.complete(info, at: path, modified: modified, self.client)
   }
 
   private func write(
@@ -342,25 +440,4 @@ private final class CopiedNames: Sendable {
 
   func insert(_ path: RemotePath) { self.paths.withLock { _ = $0.insert(path) } }
   func contains(_ path: RemotePath) -> Bool { self.paths.withLock { $0.contains(path) } }
-}
-
-/// Limits the tasks of a group: a new one begins only after another has ended.
-struct TaskLimiter {
-  let limit: Int
-  private var runningCount = 0
-
-  init(limit: Int) {
-    self.limit = limit
-  }
-
-  mutating func add(
-    to group: inout ThrowingTaskGroup<Void, any Error>, _ body: @escaping @Sendable () async throws -> Void
-  ) async throws {
-    if self.runningCount >= self.limit {
-      try await group.next()
-      self.runningCount -= 1
-    }
-    self.runningCount += 1
-    group.addTask { try await body() }
-  }
 }
