@@ -36,6 +36,7 @@ package final class Filesystem: Sendable {
   /// serve.
   let pendingCrossClusterInodes = CrossClusterInodeTable()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
+  private let combiner: CommitCombiner = CommitCombiner()
   let content: FileContentIO
   let signer: RecordSigner
   let agreementKey: AgreementPrivateKey
@@ -326,7 +327,7 @@ package final class Filesystem: Sendable {
     // After `leadershipLost` and `notServing`, the commit may have been applied. A retry could mistake its result for
     // another caller's change.
     switch refusal {
-    case .sector(.leadershipLost), .sector(.notServing):
+    case .sector(.leadershipLost), .sector(.notServing), .sector(.notLeader):
       return requests.map { _ in .failure(refusal) }
     default: if requests.count == 1 { return [.failure(refusal)] }
     }
@@ -355,6 +356,7 @@ package final class Filesystem: Sendable {
       case performed(FileID?)
     }
     var edit = Edit(self, caller: .anonymous)
+    edit.mayShareCommit = requests.allSatisfy(\.onlyCreates)
     if let holder = requests.first?.leaseHolder, requests.allSatisfy({ $0.leaseHolder == holder }) {
       edit.leaseHolder = holder
     }
@@ -476,7 +478,7 @@ package final class Filesystem: Sendable {
           try await self.volumes.registerSession(session, of: owner, in: volume)
         }
       }
-      outcome = try await volume.perform(prepared.commit, by: self.identity)
+      outcome = try await self.combiner.perform(prepared.commit, of: edit, in: volume)
       CallCommits.noteCommit()
     } catch {
       if case .conflict = error { return nil }

@@ -60,6 +60,7 @@ package struct AttributeOperations: Sendable {
     }
     try await self.core.requireMaySetAttributes(change, of: record, mayWrite: mayWrite, request)
     var edit = Edit(self.core, caller: request.caller)
+    edit.mayShareCommit = true
     try await edit.complete(request.identifiedOperation, about: record.fileID)
     edit.setAttributes(
       of: record, change, extendedAttributes: try self.core.updatedExtendedAttributes(of: record, inode, after: change))

@@ -42,6 +42,8 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     case .done(let response): return response
     case .lead: break
     }
+    // Requests that arrived together with this one are ready to run. Let them join.
+    await Task.yield()
     let others = self.takeBatch()
     let responses = await work([request] + others.compactMap(\.request))
     assert(responses.count == others.count + 1)

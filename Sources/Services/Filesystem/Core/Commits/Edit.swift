@@ -98,6 +98,8 @@ struct Edit: Sendable {
   var roomRequest: RoomRequest?
   /// Whether the edit adds items to the trash that a retry can leave out. They must not displace other owners' items.
   var addsOptionalItems: Bool = false
+  /// Whether the commit may be combined with those of other edits: see ``CommitCombiner``.
+  var mayShareCommit: Bool = false
   /// The new keys of directories and files that this edit rekeys.
   private var newKeys: [FileID: FileKey] = [:]
   /// Sessions of the completed operations, with their owners.

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+private import Synchronization
+internal import Trust
+
+/// Sends concurrent commits of one caller as one commit, so that small changes in many directories share a log entry.
+///
+/// A commit waits only while others of its caller are in flight, and only briefly: those may wait for a lease to end.
+final class CommitCombiner: Sendable {
+  private typealias Outcome = Result<CommitSuccess, SectorError>
+
+  /// The properties that all parts of a combined commit must have in common.
+  private struct Key: Hashable, Sendable {
+    let caller: CallerIdentity
+    let leaseHolder: LeaseHolderID?
+    let hasOperations: Bool
+    let forwardsToLeader: Bool
+    let unconfirmedTerm: UInt64?
+  }
+
+  private struct Batch: Sendable {
+    var combined: CombinedCommit
+    var calls: [CallContext]
+    /// The task that began the batch sends it when this timer ends or is cancelled.
+    let timer: Task<Void, Never>
+    var waiters: [CheckedContinuation<Role, Never>] = []
+  }
+
+  private struct Queue: Sendable {
+    var inFlightCount: Int = 0
+    var batches: [Batch] = []
+  }
+
+  private enum Role: Sendable {
+    case sendsAlone
+    case sendsBatch(after: Task<Void, Never>)
+    case answered(Outcome)
+  }
+
+  private static let inFlightCountTarget: Int = 2
+
+  private let queues: Mutex<[Key: Queue]> = Mutex([:])
+  private let delayMax: Duration
+
+  init(delayMax: Duration = .milliseconds(10)) { self.delayMax = delayMax }
+
+  /// Performs the commit of an edit, together with others if the edit permits that.
+  func perform(_ commit: Commit, of edit: Edit, in volume: any Volume) async throws(SectorError) -> CommitSuccess {
+    let core: Filesystem = edit.filesystem
+    guard edit.mayShareCommit, volume.generation == core.sectors.generation else {
+      return try await volume.perform(commit, by: core.identity)
+    }
+    return try await self.perform(commit, for: edit.caller, at: core.member) { commit async throws(SectorError) in
+      try await volume.perform(commit, by: core.identity)
+    }
+  }
+
+  /// Performs a commit, with the same result as `send` gives for it alone. The receipt may contain further records.
+  func perform(
+    _ commit: Commit, for caller: CallerIdentity, at member: SectorCluster?,
+    send: (Commit) async throws(SectorError) -> CommitSuccess
+  ) async throws(SectorError) -> CommitSuccess {
+    let call = CallContext()
+    guard !call.mayBeStale, let part = CombinedCommit(commit) else { return try await send(commit) }
+    let key = Key(
+      caller: caller, leaseHolder: commit.leaseHolder, hasOperations: commit.isForOtherCallers,
+      forwardsToLeader: WriteForwardingVolume.forwardsToLeader, unconfirmedTerm: call.confirmation?.unconfirmedTerm)
+    let outcome: Outcome
+    switch await self.enqueue(part, call, key) {
+    case .answered(let shared): outcome = shared
+    case .sendsAlone:
+      defer { self.finish(key) }
+      return try await send(commit)
+    case .sendsBatch(let timer):
+      await timer.value
+      defer { self.finish(key) }
+      guard let batch = self.takeBatch(with: timer, key), !batch.waiters.isEmpty else { return try await send(commit) }
+      outcome = await CallContext.run(for: batch.calls, at: member) { () async -> Outcome in
+        do throws(SectorError) { return .success(try await send(batch.combined.commit)) } catch {
+          return .failure(error)
+        }
+      }
+      for waiter in batch.waiters { waiter.resume(returning: .answered(outcome)) }
+    }
+    // A follower may not have applied the commit, or the conflicting one, yet.
+    if key.unconfirmedTerm == nil { ReadConfirmation.requireNewConfirmation() }
+    return part.isAnswered(by: outcome) ? try outcome.get() : try await send(commit)
+  }
+
+  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key) async -> Role {
+    await withCheckedContinuation { (waiter: CheckedContinuation<Role, Never>) in
+      let role: Role? = self.queues.withLock { self.add(part, call, waiter, to: &$0[key, default: Queue()]) }
+      if let role { waiter.resume(returning: role) }
+    }
+  }
+
+  /// Returns nil if another task will send the commit.
+  private func add(
+    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Role, Never>, to queue: inout Queue
+  ) -> Role? {
+    if let last = queue.batches.indices.last, queue.batches[last].combined.add(part) {
+      queue.batches[last].calls.append(call)
+      queue.batches[last].waiters.append(waiter)
+      return nil
+    }
+    queue.batches.last?.timer.cancel()
+    if queue.inFlightCount < Self.inFlightCountTarget {
+      queue.inFlightCount += 1
+      return .sendsAlone
+    }
+    let timer = Task<Void, Never>.detached { [delayMax] in try? await Task.sleep(for: delayMax) }
+    queue.batches.append(Batch(combined: part, calls: [call], timer: timer))
+    return .sendsBatch(after: timer)
+  }
+
+  private func takeBatch(with timer: Task<Void, Never>, _ key: Key) -> Batch? {
+    self.queues.withLock { queues in
+      queues[key]?.inFlightCount += 1
+      guard let index = queues[key]?.batches.firstIndex(where: { $0.timer == timer }) else { return nil }
+      return queues[key]?.batches.remove(at: index)
+    }
+  }
+
+  private func finish(_ key: Key) {
+    self.queues.withLock { queues in
+      queues[key]?.inFlightCount -= 1
+      guard let queue = queues[key], queue.inFlightCount < Self.inFlightCountTarget else { return }
+      queue.batches.last?.timer.cancel()
+      if queue.inFlightCount == 0, queue.batches.isEmpty { queues[key] = nil }
+    }
+  }
+}
