@@ -7,6 +7,7 @@ import EmbeddedClusters
 import Foundation
 import GRPCCore
 import SwiftProtobuf
+import Synchronization
 import TestSupport
 import Testing
 import Transport
@@ -102,6 +103,31 @@ struct AnyMemberTests {
         }
         #expect(try await client.trash(of: "/home").compactMap(\.trash?.originalName) == ["open"])
       }
+    }
+  }
+
+  @Test("writers at all members get their share of a busy directory, without errors")
+  func fairTurns() async throws {
+    try await Self.withSteadyLeader { cluster in
+      let total = Atomic(0)
+      let writeCount: @Sendable (Int) async throws -> Int = { member in
+        var count = 0
+        try await cluster.withConnection(to: member) { connection in
+          while case let name = total.add(1, ordering: .relaxed).newValue, name <= 240 {
+            _ = try await Files.Client(wrapping: connection.client).makeDirectory(.with { $0.path = "/\(name)" })
+            // Count only after all writers have had time to connect.
+            if name > 90 { count += 1 }
+          }
+        }
+        return count
+      }
+      let counts = try await withThrowingTaskGroup { group in
+        for member in cluster.members {
+          for _ in 0..<3 { group.addTask { (member, try await writeCount(member)) } }
+        }
+        return try await group.reduce(into: [0, 0, 0]) { $0[$1.0] += $1.1 }.sorted()
+      }
+      #expect(counts[0] * 5 >= counts[2], "\(counts)")
     }
   }
 
