@@ -37,6 +37,7 @@ extension SectorStore {
         self.write(batch, with: &writer)
       }
     }
+    self.writerAfterEnd.withLock { [writer] in $0 = writer }
     self.queue.withLock { $0.isWriterRunning = false }
     self.queue.wakeAll()
   }

@@ -51,6 +51,7 @@ package final class SectorStore: Sendable {
   let recovered: RecoveredLog
   private let lock: any FileLock
   private let writerBeforeStart: Mutex<Writer?>
+  let writerAfterEnd = Mutex<Writer?>(nil)
 
   // MARK: Creating and opening
 
@@ -228,7 +229,10 @@ package final class SectorStore: Sendable {
         live.state.withLock { isLastResort ? $0.releaseSlotsForFullDisk() : $0.releaseSlotsRetainedForMembers() }
         return true
       })
-    try writer.recover(appliesLog: appliesLog)
+    let stamp = ClosingState.Stamp(
+      appliedIndex: applied.index, appliedTerm: applied.term, logChecksum: log.previousChecksum,
+      sectorCapacity: self.sectors.totalSlotCount, nodeCapacity: self.nodes.totalSlotCount)
+    try writer.recover(from: ClosingState.take(from: directory, stamp, files: reserve.files), appliesLog: appliesLog)
     let (index, term) = live.state.withLock { ($0.appliedIndex, $0.appliedTerm) }
     self.recovered = RecoveredLog(
       hardState: log.hardState, applied: index, appliedTerm: term,
@@ -343,6 +347,14 @@ package final class SectorStore: Sendable {
     self.backgroundFlusher.stop()
     // Wait for repairs that still write to a slot: the next user of the directory may use that slot for another block.
     self.readers.finishJobsAndStop()
+    if var writer = self.writerAfterEnd.withLock({ $0.take() }), phase == .closing, failure == nil,
+      case .success = result
+    {
+      // Opening reads all segments, but never uses the entries that the index has. A failure here only costs time.
+      let covered = self.live.state.withLock { $0.checkpointIndex }
+      _ = try? writer.log.recycle(through: covered)
+      ClosingState.save(self, writer)
+    }
     self.live.index.close()
     self.lock.release()
     self.owner.withLock { $0.take() }?.stopped(.closed)

@@ -14,6 +14,7 @@ package final class SimulatedIndex: StoreIndex, Sendable {
     var groupsPerCallMax = 0
     /// Number of groups that were read one by one.
     var singleGroupReadCount = 0
+    var mapReadCount = 0
     var sessions: [SessionID: SessionHeader] = [:]
     var results: [SessionID: [UInt64: [UInt8]]] = [:]
     var certificates: [Digest: [UInt8]] = [:]
@@ -35,6 +36,9 @@ package final class SimulatedIndex: StoreIndex, Sendable {
       return (state.groupsPerCallMax, state.singleGroupReadCount)
     }
   }
+
+  /// How often the whole block map was read.
+  package var mapReadCount: Int { self.state.withLock { $0.mapReadCount } }
 
   package func refuseWrites(_ isOn: Bool) { self.state.withLock { $0.hasNoSpace = isOn } }
 
@@ -70,11 +74,13 @@ package final class SimulatedIndex: StoreIndex, Sendable {
   }
   package func truncations() -> [UInt64: [BlockTruncation]] { self.state.withLock { $0.truncations } }
   package func forEachBlockGroup(_ body: (BlockGroupKey, BlockGroup) -> Void) {
+    self.state.withLock { $0.mapReadCount += 1 }
     for (key, group) in self.state.withLock({ $0.groups }) { body(key, group) }
   }
   package func inodes(parent: UInt64) -> [UInt64] {
     self.state.withLock { $0.records.values.filter { $0.parents.contains(parent) }.map(\.inode) }
   }
+  package func parentInodes() -> [UInt64] { self.state.withLock { Set($0.records.values.flatMap(\.parents)).sorted() } }
   package func inodes(flag: RecordFlags) -> [UInt64] {
     self.state.withLock { $0.records.values.filter { $0.flags.isSuperset(of: flag) }.map(\.inode) }
   }

@@ -76,6 +76,11 @@ struct Applier: Sendable {
   /// Callers that wait for entries not applied yet, for when the store has failed.
   var awaitedChanges: [PendingChange] { self.unappliedEntries[self.unappliedStart...].compactMap(\.pending) }
 
+  /// The slots of the entries that are in the log and not applied yet.
+  var unappliedSlots: SlotNumbers {
+    self.unappliedEntries[self.unappliedStart...].reduce(into: SlotNumbers()) { $0.append($1.content.blocks) }
+  }
+
   /// Headers of the entries that are in the log and not applied yet.
   var unappliedHeaders: [LogEntryHeader] {
     self.unappliedEntries[self.unappliedStart...].map { entry in

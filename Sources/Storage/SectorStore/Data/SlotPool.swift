@@ -25,6 +25,38 @@ package struct SlotPool: Sendable {
 
   package init() {}
 
+  /// Reads the result of ``encode(to:)`` for a pool of this capacity.
+  init(capacity: Int, from reader: inout ByteReader) throws(ByteReader.Malformed) {
+    self.grow(to: capacity)
+    var start = 0
+    while start < self.words.count {
+      let word = try reader.read(UInt64.self)
+      let count = word == 0 || word == .max ? Int(try reader.read(UInt16.self)) : 1
+      guard count <= self.words.count - start else { throw ByteReader.Malformed() }
+      for number in start..<start + count {
+        self.usedCount += (word & ~self.words[number]).nonzeroBitCount
+        self.words[number] |= word
+      }
+      start += count
+    }
+  }
+
+  /// Writes the bitmap of the used slots. A word whose bits are all equal is followed by its number of occurrences.
+  func encode(to writer: inout ByteWriter) {
+    var pool = self
+    while !pool.withdrawn.isEmpty { pool.restoreLastWithdrawnRun() }
+    var rest = pool.words[...]
+    while let word = rest.first {
+      writer.append(word)
+      var count = 1
+      if word == 0 || word == .max {
+        count = rest.prefix(Int(UInt16.max)).prefix { $0 == word }.count
+        writer.append(UInt16(count))
+      }
+      rest = rest.dropFirst(count)
+    }
+  }
+
   package var freeCount: Int { self.capacity - self.usedCount - self.withdrawnCount }
 
   package mutating func grow(to capacity: Int) {

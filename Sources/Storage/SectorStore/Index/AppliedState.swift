@@ -59,6 +59,9 @@ struct AppliedState: Sendable {
   /// Slots that are free for reuse, until the writer takes them.
   private var reusableSlots = SlotNumbers()
   private var snapshotHolds: SnapshotHolds = SnapshotHolds()
+  /// The number of slots to which the block map refers; nil if unknown, because a damaged group was removed.
+  var mappedSlotCount: Int?
+  var directoryMarks = DirectoryMarks()
 
   /// Whether the next checkpoint is written even if the index has all entries; see ``scheduleSessionAndFactRewrite()``
   /// and ``removeIfTruncated(_:row:)``.
@@ -262,6 +265,7 @@ struct AppliedState: Sendable {
       case .remove(let inode): self.active.put(.removed, inode: inode)
       }
       self.recordCache.remove(change.inode)
+      self.directoryMarks.note(change, at: effects.index)
       self.inodeMax = max(self.inodeMax, change.inode)
     }
     self.snapshotHolds.noteFilled(body.blocks)
@@ -326,6 +330,8 @@ struct AppliedState: Sendable {
 
   private mutating func replace(_ edit: BlockGroupEdit) {
     self.supersede(edit)
+    self.mappedSlotCount? += edit.new.pointers.count { $0.slot != nil }
+    self.mappedSlotCount? -= edit.base?.pointers.count { $0.slot != nil } ?? 0
     self.active.put(edit.new, key: edit.key)
     self.blockGroupCache.remove(edit.key)
   }
@@ -468,6 +474,7 @@ struct AppliedState: Sendable {
     // The version of a damaged group is unknown. So remove it only if the inode was removed. The slots of its blocks
     // are freed when the store is opened the next time.
     guard base != nil || truncation.keptCounts.isEmpty else { return }
+    if base == nil { self.mappedSlotCount = nil }
     self.replace(
       BlockGroupEdit(key: key, base: base, new: BlockGroup(version: truncation.version, pointers: [])))
     self.isCheckpointForced = true
@@ -644,6 +651,18 @@ struct AppliedState: Sendable {
     let sectors: Int = parts.reduce(0) { $0 + $1.sectors.count }
     let nodes: Int = parts.reduce(0) { $0 + $1.nodes.count }
     return (sectors - held.sectors, nodes - held.nodes)
+  }
+
+  /// The slots that have left the block map, and that the writer has not taken back yet.
+  var unmappedSlots: [SlotNumbers] {
+    var pinned = SlotNumbers()
+    for (key, chain) in self.supersededBlockGroups.values.joined() {
+      for item in chain.flatMap(\.last) { pinned.append(item.slot, level: key.level) }
+    }
+    return [
+      pinned, self.slotsFreedByNextCheckpoint, self.slotsFreedByRunningCheckpoint, self.reusableSlots,
+      self.snapshotHolds.withheld,
+    ] + self.checkpointedEntriesRetainedForMembers.map(\.slots)
   }
 
   mutating func takeReusableSlots() -> SlotNumbers {

@@ -235,6 +235,10 @@ package final class SQLiteIndex: StoreIndex {
     }
   }
 
+  package func parentInodes() throws(StoreError) -> [UInt64] {
+    try self.read { try $0.cachedStatement(sql: "SELECT DISTINCT parent FROM parents").rows([]) { $0.unsigned(0) } }
+  }
+
   package func inodes(flag: RecordFlags) throws(StoreError) -> [UInt64] {
     try self.read { database in
       try database.cachedStatement(sql: "SELECT inode FROM records WHERE flags <> 0 AND flags & ? = ?")

@@ -24,6 +24,8 @@ package protocol StoreIndex: AnyObject, Sendable {
   /// Calls `body` for each group. Damaged rows are skipped: their blocks are lost in any case.
   func forEachBlockGroup(_ body: (BlockGroupKey, BlockGroup) -> Void) throws(StoreError)
   func inodes(parent: UInt64) throws(StoreError) -> [UInt64]
+  /// The inodes that are the parent of a record.
+  func parentInodes() throws(StoreError) -> [UInt64]
   func inodes(flag: RecordFlags) throws(StoreError) -> [UInt64]
   /// At least the highest inode number with rows here; 0 for none.
   func inodeMax() throws(StoreError) -> UInt64

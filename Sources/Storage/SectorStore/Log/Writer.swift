@@ -63,10 +63,7 @@ struct Writer: Sendable {
 
   // MARK: Recovery
 
-  /// Finds the used slots, and the log entries that the index does not have.
-  ///
-  /// - Parameter appliesLog: whether to apply these entries at once, which is right if the log has no owner.
-  mutating func recover(appliesLog: Bool) throws(StoreError) {
+  private mutating func readBlockMap() throws(StoreError) {
     self.sectorPool.grow(to: self.sectors.totalSlotCount)
     self.nodePool.grow(to: self.nodes.totalSlotCount)
     var failure: StoreError?
@@ -78,6 +75,19 @@ struct Writer: Sendable {
       }
     }
     if let failure { throw failure }
+  }
+
+  /// Finds the used slots, and the log entries that the index does not have.
+  ///
+  /// - Parameter appliesLog: whether to apply these entries at once, which is right if the log has no owner.
+  mutating func recover(from saved: ClosingState?, appliesLog: Bool) throws(StoreError) {
+    if let saved {
+      (self.sectorPool, self.nodePool) = (saved.sectorPool, saved.nodePool)
+      self.live.state.withLock { $0.directoryMarks = saved.marks }
+    } else {
+      try self.readBlockMap()
+    }
+    self.live.state.withLock { $0.mappedSlotCount = self.sectorPool.usedCount + self.nodePool.usedCount }
 
     let applied = self.live.state.withLock { $0.appliedIndex }
     guard self.log.lastIndex >= applied else {

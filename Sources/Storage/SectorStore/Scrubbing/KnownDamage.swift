@@ -8,6 +8,8 @@ package struct KnownDamage: Hashable, Sendable {
   package private(set) var places: [DamagePlace] = []
   /// Number of damaged places beyond the limit. One place may be counted more than once.
   package private(set) var omittedCount = 0
+  /// Whether the block map or the structure of the index was ever among the places.
+  private(set) var hasIncludedIndex = false
 
   /// Maximum number of places in the report.
   package static let placesMax = 256
@@ -17,6 +19,10 @@ package struct KnownDamage: Hashable, Sendable {
   package var isEmpty: Bool { self.places.isEmpty && self.omittedCount == 0 }
 
   mutating func note(_ place: DamagePlace) {
+    switch place {
+    case .blockMap, .index: self.hasIncludedIndex = true
+    default: break
+    }
     if self.places.contains(place) { return }
     guard self.places.count >= Self.placesMax else { return self.places.append(place) }
     self.omittedCount += 1

@@ -22,7 +22,7 @@ struct SnapshotHolds: Sendable {
   /// The slots that at least one snapshot holds.
   private var held: SlotNumbers = SlotNumbers()
   /// The part of `held` that neither the index nor the log needs any more.
-  private var withheld: SlotNumbers = SlotNumbers()
+  private(set) var withheld: SlotNumbers = SlotNumbers()
 
   var isEmpty: Bool { self.holds.isEmpty }
 

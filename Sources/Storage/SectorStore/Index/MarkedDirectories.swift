@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Synchronization
+
+/// The directories that one walk from the top must enter: the marked ones, and those above them.
+///
+/// Applying an entry marks the directories that it changes, so the writers need not know about marks. The marks belong
+/// to this copy of the store, and survive an orderly close. Otherwise, all directories with contents are marked again.
+package struct MarkedDirectories: Sendable {
+  private let live: LiveState
+  private let appliedIndex: LogIndex
+  private var inodes: Set<UInt64>
+
+  /// The most records that one job of a reader thread reads.
+  private static let batchCountMax: Int = 256
+
+  package init(_ store: SectorStore) async throws(StoreError) {
+    let live: LiveState = store.live
+    if !live.state.withLock({ $0.directoryMarks.isComplete }) {
+      try await store.runOnReaderThread { () throws(StoreError) in try Self.markAll(live) }
+    }
+    let (marks, index) = live.state.withLock { ($0.directoryMarks, $0.appliedIndex) }
+    var unread: [UInt64] = marks.lastChanges.keys.sorted()
+    self.live = live
+    self.appliedIndex = index
+    self.inodes = Set(unread)
+    while !unread.isEmpty, !Task.isCancelled {
+      let batch: [UInt64] = unread.suffix(Self.batchCountMax)
+      unread.removeLast(batch.count)
+      let parents: [UInt64] = try await store.runOnReaderThread { () throws(StoreError) in
+        // A directory with a damaged record cannot be entered. It stays marked.
+        batch.flatMap { (try? live.record($0))?.parents ?? [] }
+      }
+      for parent in parents where self.inodes.insert(parent).inserted { unread.append(parent) }
+    }
+  }
+
+  private static func markAll(_ live: LiveState) throws(StoreError) {
+    // Read the layers first: a layer that is written to the index meanwhile is then found there.
+    let recent: [UInt64] = live.state.withLock { state in
+      state.directoryMarks.isTracking = true
+      return Array(state.active.children.keys) + (state.frozen?.children ?? [:]).keys
+    }
+    let all: [UInt64] = try recent + live.index.parentInodes()
+    live.state.withLock { $0.directoryMarks.complete(with: all) }
+  }
+
+  package func mustEnter(_ inode: UInt64) -> Bool { self.inodes.contains(inode) }
+
+  /// Lets later walks skip a directory, unless it has changed since this walk began.
+  package func unmark(_ inode: UInt64) {
+    self.live.state.withLock { $0.directoryMarks.unmark(inode, unlessChangedAfter: self.appliedIndex) }
+  }
+}
