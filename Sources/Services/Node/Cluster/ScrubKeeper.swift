@@ -15,20 +15,12 @@ internal import Trust
 /// with data from the other members. If that is impossible, it restarts the process with a new store, as soon as the
 /// cluster does not need the damaged one.
 final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
-  /// The speed and the interval of verification.
-  struct Schedule: Sendable {
-    /// Bytes per second; 0 to verify only on request.
-    var rate: UInt64
-    /// The time from the end of a pass to the beginning of the next.
-    var rest: Duration
-  }
-
   private let cluster: SectorCluster
   private let healer: SectorHealer
   private let release: DamagedStoreReleaseRequester
   private let storeLocation: StoreLocation
   private let end: StopOrRestartRequest
-  private let schedule: Schedule
+  private let schedule: ScrubSchedule
   private let recordPath: String
   private let logger: Logger
   /// The progress before this start.
@@ -85,7 +77,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   init(
     cluster: SectorCluster, healer: SectorHealer, release: DamagedStoreReleaseRequester, place: StoreLocation,
     end: StopOrRestartRequest,
-    pace: Schedule,
+    pace: ScrubSchedule,
     directory: NodeDirectory, logger: Logger
   ) {
     self.cluster = cluster
@@ -145,7 +137,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   /// The time of the next pass, after a completed one. Nil if no pass has completed, or if one must be continued.
   private func nextPassAfterCompleted(_ record: ScrubProgress) -> ContinuousClock.Instant? {
-    record.timeToNextPass(every: self.schedule.rest, now: Self.unixSeconds()).map {
+    record.timeToNextPass(every: self.schedule.rest(after: record.last), now: Self.unixSeconds()).map {
       .now + max($0, .seconds(Self.firstPassDelay.lowerBound))
     }
   }
@@ -191,7 +183,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   }
 
   /// Whether passes run by themselves, or this one was requested.
-  private func mayRunPass(_ work: ScrubTaskState) -> Bool { self.schedule.rate > 0 || work.record.isRequested }
+  private func mayRunPass(_ work: ScrubTaskState) -> Bool { self.schedule.rate != 0 || work.record.isRequested }
 
   /// Whether a pass was requested, or damage was found.
   private var hasRequestOrDamage: Bool {
@@ -234,8 +226,11 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       return self.finishPass(&work)
     }
     if work.lastWritten + Self.progressWriteInterval < .now { self.writeProgress(&work) }
-    let rate = work.record.rate ?? max(self.schedule.rate, 1 << 20)
-    let rest = Duration.seconds(Double(step.byteCount) / Double(rate)) - (ContinuousClock.now - start)
+    guard let pass = work.record.running else { return }
+    let rate =
+      work.record.rate.map { Double($0) }
+      ?? self.schedule.rate(of: pass, storeByteCount: self.cluster.store.scrubPassByteCount, now: Self.unixSeconds())
+    let rest = Duration.seconds(Double(step.byteCount) / rate) - (ContinuousClock.now - start)
     if rest > .zero { try await Task.sleep(for: rest) }
   }
 
@@ -246,7 +241,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     work.record.running = nil
     work.record.isRequested = false
     work.record.rate = nil
-    work.nextStepTime = .now + self.schedule.rest
+    work.nextStepTime = .now + self.schedule.rest(after: pass)
     self.writeProgress(&work)
     self.logger.info(
       "the store was verified",

@@ -41,8 +41,8 @@ package struct NodeConfiguration: Sendable {
   /// docs/reads.md.
   package var timing = ClusterTiming()
   /// `scrub.rateBytes`: how many bytes of the store are verified per second, in the background; 0 for none.
-  /// `scrub.intervalHours`: the time from the end of a pass over the whole store to the beginning of the next.
-  var scrub = ScrubKeeper.Schedule(rate: 8 << 20, rest: .seconds(168 * 3_600))
+  /// `scrub.intervalHours`: how often the whole store is verified.
+  var scrub = ScrubSchedule()
   /// `limits.…`: connections, handshakes, handshakeSeconds, idleSeconds, messageBytes, streamsPerConnection.
   package var limits = TransportLimits()
 
@@ -109,7 +109,7 @@ package struct NodeConfiguration: Sendable {
       self.scrub.rate = UInt64(rate)
     }
     if let hours = try await Self.number("scrub.intervalHours", reader, in: 1...8_760) {
-      self.scrub.rest = .seconds(hours * 3_600)
+      self.scrub.interval = .seconds(hours * 3_600)
     }
     try await self.readLimits(reader)
     if let name = try await Self.text("dns.name", reader), !name.isEmpty {
