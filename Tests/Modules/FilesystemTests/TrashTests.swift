@@ -44,6 +44,33 @@ struct TrashTests {
     }
   }
 
+  @Test("A check visits only directories with a trash, changed ones, and those above them")
+  func visits() async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      func scan(elapsed: Int64 = 0) async throws -> [Int] {
+        let scan = try #require(try await filesystem.trashKeeper.scan(elapsed: elapsed))
+        return [scan.directoryCount, Int(scan.itemCount)]
+      }
+      try await filesystem.keep("/", for: Self.month)
+      for directory in ["/a", "/a/sub", "/b", "/b/sub", "/c", "/d"] {
+        try await filesystem.makeDirectory(directory)
+        try await filesystem.put(directory + "/file", [1])
+      }
+      // This item is older than the marks, as those of earlier releases are.
+      _ = try await filesystem.discard("/a/sub/file")
+      #expect(try await scan() == [7, 1])
+      #expect(try await scan() == [3, 1])
+      _ = try await filesystem.discard("/b/sub/file")
+      #expect(try await scan() == [5, 2])
+      try await filesystem.move("/a", to: "/c/a")
+      #expect(try await scan() == [6, 2])
+      clock.advance(seconds: 31 * 86_400)
+      #expect(try await scan(elapsed: 31 * 86_400) == [6, 0])
+      _ = try await scan()
+      #expect(try await scan() == [1, 0])
+    }
+  }
+
   @Test("A removal that only prefers the trash succeeds with long names, and loses no items")
   func preferred() async throws {
     try await RequestSender.with { _, sender, _ in

@@ -10,6 +10,9 @@ struct ClusterTrashRecord: Hashable, Sendable {
   /// The id of a mark among the tasks. Other members set it when they change the trash, and the leader removes it
   /// before counting again.
   static let changeID = "trash-changed"
+  /// The id of a mark among the tasks. It says that a new leader may postpone its first check; see
+  /// ``TrashSchedule/mayPostpone(shortest:)``.
+  static let postponableID = "trash-postponable"
 
   var clock: TrashClock
   /// Number of items in the trash at the last count.

@@ -22,6 +22,15 @@ struct TrashSchedule: Sendable {
   private static let pause = Duration.seconds(1)...Duration.seconds(3_600)
   /// The pause between checks is at least this many times as long as a check.
   private static let pauseToScanRatio = 20
+  /// How long a process postpones its first check, so that the check does not slow down the start.
+  static let startDelay = Duration.seconds(120)
+  /// A check is not postponed in a store with fewer bytes.
+  static let largeStoreByteCountMin = 128 << 20
+
+  /// Whether all items are kept so long that ``startDelay`` does not matter.
+  static func mayPostpone(shortest: UInt32?) -> Bool {
+    Self.pause(shortest: shortest, duration: .zero, isChanged: false) >= Self.startDelay
+  }
 
   /// - Parameters:
   ///   - shortest: the shortest time that an item is kept, in seconds; nil when there are none.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SectorStore
 internal import Sectors
 internal import Support
 
@@ -70,12 +71,19 @@ package struct TrashKeeper: Sendable {
     record.clock.recordCheck(at: self.nowSeconds, elapsed: elapsedSeconds)
     if self.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
     self.state.changeFlag.forgetChanges()
-    var scan = TrashScan(self.filesystem, record.clock)
+    var scan = TrashScan(self.filesystem, record.clock, visiting: try? await MarkedDirectories(member.store))
     try await scan.countAndPurge()
     (record.itemCount, record.byteCount) = (scan.itemCount, scan.byteCount)
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
+    let isPostponable =
+      TrashSchedule.mayPostpone(shortest: scan.shortestRetentionSeconds)
+    if isPostponable != self.isPostponable {
+      try await self.filesystem.setTask(ClusterTrashRecord.postponableID, isPostponable ? [1] : [])
+    }
     return scan
   }
+
+  private var isPostponable: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.postponableID] != nil }
 
   /// Manages the trash until the task is cancelled.
   ///
@@ -84,6 +92,7 @@ package struct TrashKeeper: Sendable {
   ///   - reportEarly: called when this process has deleted items to make room, also as a follower.
   package func run(reportExpired: (Int) -> Void, reportEarly: @escaping @Sendable (EarlyDeletion) -> Void) async {
     self.state.earlyDeletions.setReporter(reportEarly)
+    let endOfStart = ContinuousClock.now + TrashSchedule.startDelay
     var last: PreviousTrashScan?
     var moment: SectorCluster.StateRevision?
     while !Task.isCancelled {
@@ -104,6 +113,11 @@ package struct TrashKeeper: Sendable {
       if self.hasChangeReport { self.state.changeFlag.noteChange() }
       if let last, !self.isScanDue(after: last) { continue }
       let begin = ContinuousClock.now
+      if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,
+        member.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
+      {
+        continue
+      }
       let scan: TrashScan?
       do throws(FilesystemError) {
         scan = try await self.scan(elapsed: last.map { $0.begin.duration(to: begin).components.seconds })

@@ -1,16 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import SectorStore
 internal import Sectors
 internal import Trust
 
 /// One check of all trash below a process's home. Counts the items, and deletes expired ones.
 ///
-/// It visits all directories, one at a time with a pause, because each can have its own trash. Files that are changing,
-/// damaged or unreachable are left for the next check.
+/// It visits directories one at a time with a pause, and skips those that had no trash and have not changed since.
+/// Files that are changing, damaged or unreachable are left for the next check.
 struct TrashScan: Sendable {
   let filesystem: Filesystem
   let clock: TrashClock
+  /// The directories to visit; nil for all.
+  private let marked: MarkedDirectories?
+  /// Number of visited directories.
+  private(set) var directoryCount = 0
   /// Number of items in the trash.
   private(set) var itemCount: UInt64 = 0
   /// Bytes that deleting all items would free. Does not include files with several names.
@@ -27,7 +32,8 @@ struct TrashScan: Sendable {
   private static let pause = Duration.microseconds(500)
   private static let depthMax = TreePath.byteCountMax / 2
 
-  init(_ filesystem: Filesystem, _ clock: TrashClock) {
+  init(_ filesystem: Filesystem, _ clock: TrashClock, visiting marked: MarkedDirectories?) {
+    self.marked = marked
     self.filesystem = filesystem
     self.clock = clock
   }
@@ -78,19 +84,23 @@ struct TrashScan: Sendable {
     try self.deleter.requireRunning()
     guard depth < Self.depthMax else { return }
     try? await Task.sleep(for: Self.pause)
+    self.directoryCount += 1
     do throws(FilesystemError) {
       guard let known = try await self.filesystem.newestVersion(directory) else { return }
       // Skip a directory that another cluster serves: that cluster checks its trash.
       let served = known.record.attributes.part.servedByGeneration
       guard served == nil || directory.fileID == self.filesystem.home.fileID else { return }
       if isInTrash { self.addBytes(of: known.record) }
-      let kept = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds ?? keptSeconds
+      let ownSeconds = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds
+      let kept = ownSeconds ?? keptSeconds
+      var needsVisits = ownSeconds ?? 0 > 0
       self.updateShortest(kept)
       let superfluous = try await self.superfluousVersions(in: directory, keptSeconds: kept)
       var scan = DirectoryScan(directory)
       while let page = try await self.filesystem.nextPage(of: &scan) {
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
+          if entry.name.isInTrash || !self.isStoredHere(entry.fileID) { needsVisits = true }
           do throws(FilesystemError) {
             if superfluous.contains(entry.name) {
               expired.append(entry)
@@ -114,10 +124,14 @@ struct TrashScan: Sendable {
           }
         }
       }
+      if !needsVisits, self.isStoredHere(directory.fileID) { self.marked?.unmark(directory.fileID.inode.rawValue) }
     } catch {
       if case .taskStopped = error { throw error }
     }
   }
+
+  /// Whether this cluster stores an inode. Only such directories have marks.
+  private func isStoredHere(_ file: FileID) -> Bool { file.generation == self.filesystem.member?.generation }
 
   /// Whether a directory contains items in the trash, at any depth, that have not expired.
   private func containsUnexpired(
@@ -176,6 +190,8 @@ struct TrashScan: Sendable {
       self.updateShortest(name.keptSeconds)
     }
     if entry.type == .directory {
+      let mayHaveTrash = !self.isStoredHere(entry.fileID) || self.marked?.mustEnter(entry.fileID.inode.rawValue) ?? true
+      guard mayHaveTrash || isInTrash || name != nil else { return }
       if try await StagingMark.isStagingDirectory(entry, in: self.filesystem) { return }
       let state = try await self.filesystem.state(of: entry)
       if state.key == nil { return }
