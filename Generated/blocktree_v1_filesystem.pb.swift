@@ -2487,6 +2487,13 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
     set {_uniqueStorage()._prefersTrash = newValue}
   }
 
+  /// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
+  /// sealed again, so the former keys still open it. Refused for other files. Earlier releases ignore this field.
+  public var keysOnly: Bool {
+    get {_storage._keysOnly}
+    set {_uniqueStorage()._keysOnly = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -2509,6 +2516,9 @@ public nonisolated struct Blocktree_V1_RemoveResponse: Sendable {
   public var hasTrash: Bool {self._trash != nil}
   /// Clears the value of `trash`. Subsequent reads from it will return its default value.
   public mutating func clearTrash() {self._trash = nil}
+
+  /// Whether the process has accepted `keys_only`.
+  public var keysOnly: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -6532,7 +6542,7 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -6546,6 +6556,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
     var _minimumAgeSeconds: UInt32 = 0
     var _withVersions: Bool = false
     var _prefersTrash: Bool = false
+    var _keysOnly: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6567,6 +6578,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       _minimumAgeSeconds = source._minimumAgeSeconds
       _withVersions = source._withVersions
       _prefersTrash = source._prefersTrash
+      _keysOnly = source._keysOnly
     }
   }
 
@@ -6596,6 +6608,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         case 9: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
         case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
         case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._keysOnly) }()
         default: break
         }
       }
@@ -6641,6 +6654,9 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       if _storage._prefersTrash != false {
         try visitor.visitSingularBoolField(value: _storage._prefersTrash, fieldNumber: 11)
       }
+      if _storage._keysOnly != false {
+        try visitor.visitSingularBoolField(value: _storage._keysOnly, fieldNumber: 12)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6661,6 +6677,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
         if _storage._withVersions != rhs_storage._withVersions {return false}
         if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
+        if _storage._keysOnly != rhs_storage._keysOnly {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -6672,7 +6689,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_RemoveResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}trash\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}trash\0\u{3}keys_only\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6681,6 +6698,7 @@ nonisolated extension Blocktree_V1_RemoveResponse: SwiftProtobuf.Message, SwiftP
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._trash) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.keysOnly) }()
       default: break
       }
     }
@@ -6694,11 +6712,15 @@ nonisolated extension Blocktree_V1_RemoveResponse: SwiftProtobuf.Message, SwiftP
     try { if let v = self._trash {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
     } }()
+    if self.keysOnly != false {
+      try visitor.visitSingularBoolField(value: self.keysOnly, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_RemoveResponse, rhs: Blocktree_V1_RemoveResponse) -> Bool {
     if lhs._trash != rhs._trash {return false}
+    if lhs.keysOnly != rhs.keysOnly {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

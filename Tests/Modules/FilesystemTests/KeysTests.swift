@@ -910,6 +910,32 @@ struct KeyMeetingTests {
     }
   }
 
+  @Test("Retiring a trusted process replaces all keys, and seals no sector again")
+  func keysOnly() async throws {
+    try await withBob { domain, filesystem, _ in
+      let bytes = [UInt8](repeating: 7, count: 20_000)
+      try await filesystem.put("/people/file", bytes)
+      for (keysOnly, epoch) in [(true, UInt32(2)), (false, 3)] {
+        try await filesystem.add(domain.principal(.process, "/old\(epoch)", services: [.filesystem]))
+        try await filesystem.parts.removals.remove(
+          path("/old\(epoch)"), expecting: .file, keysOnly: keysOnly, filesystem.asOwner)
+        // Run the stored task, as the next leader would.
+        let (id, stored) = try #require(try filesystem.group.tasks.all().first)
+        #expect(try await filesystem.run(TaskProgress(TaskRecord(id: id, bytes: stored))) == "")
+        try await filesystem.setTask(id, [])
+        let record = try await filesystem.record("/people/file")
+        var tree = IntegrityTree(record.content.part)
+        try await filesystem.content.loadTreeNodes(&tree, for: 0..<5, of: record.fileID, version: record.version)
+        let resealedCount = try (UInt64(0)..<5).count { try tree.leaf(at: $0).epoch == epoch }
+        #expect(record.content.part.keyEpoch == epoch && resealedCount == (keysOnly ? 0 : 5))
+        #expect(try await filesystem.get("/people/file") == bytes)
+      }
+      await #expect(throws: FilesystemError.invalid(field: "keys_only")) {
+        try await filesystem.parts.removals.remove(bob, expecting: .file, keysOnly: true, filesystem.asOwner)
+      }
+    }
+  }
+
   @Test("A process removed from a delegated directory loses the directory's key")
   func removedBelow() async throws {
     try await DelegatedSite.with(before: { try await $0.put("/site/old", [3]) }) { site in

@@ -214,8 +214,12 @@ extension FilesystemServiceHandler {
     asked.minimumAgeForTrash = request.minimumAgeSeconds
     asked.prefersTrash = request.prefersTrash && !request.toTrash
     asked.deletesVersions = request.withVersions
-    let item = try await self.parts.removals.remove(FileReference(request), expecting: kind, keeping: keeping, asked)
-    return .with { if let item { $0.trash = item.message } }
+    let item = try await self.parts.removals.remove(
+      FileReference(request), expecting: kind, keeping: keeping, keysOnly: request.keysOnly, asked)
+    return .with {
+      if let item { $0.trash = item.message }
+      $0.keysOnly = request.keysOnly
+    }
   }
 
   package func remove(

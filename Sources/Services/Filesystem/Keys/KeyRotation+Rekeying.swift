@@ -37,7 +37,7 @@ extension KeyRotation {
       run.beginRound()
       progress.set(step: "making new keys")
       try await run.rotateCompromisedKeys(at: task.file)
-      progress.set(step: "sealing anew")
+      if !run.keysOnly { progress.set(step: "sealing anew") }
       try await run.resealTree(at: task.file)
       if run.skippedNoChangingFile {
         try run.throwIfUnreachable()
@@ -57,6 +57,8 @@ private struct RekeyRun {
   let keys: KeyRotation
   var filesystem: Filesystem { self.keys.core }
   let progress: TaskProgress
+  /// Whether existing sectors keep their former keys.
+  var keysOnly: Bool { self.progress.record.revokedPrincipal?.keysOnly ?? false }
   /// The first problem of this round, as a message for people. Out of date while `problemCount` is 0.
   private var firstProblem = ""
   private var problemCount = 0
@@ -293,7 +295,9 @@ private struct RekeyRun {
     guard let record = try await self.filesystem.newestRecord(state.fileID) else { return }
     let content = record.content.part
     let byteCount = content.sectorCount * UInt64(content.sectorSize)
-    if !content.earlierKeys.isEmpty { try await self.resealSectors(of: state) }
+    // A record has room for a limited number of former keys, and the next key change must not fail.
+    let keptKeysMax = self.keysOnly ? RecordLimits.earlierKeysMax / 2 : 0
+    if content.earlierKeys.count > keptKeysMax { try await self.resealSectors(of: state) }
     self.progress.addCompleted(inodes: 1, bytes: byteCount)
   }
 

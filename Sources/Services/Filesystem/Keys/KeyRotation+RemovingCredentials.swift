@@ -8,10 +8,11 @@ extension KeyRotation {
   /// Removes a credential file, and replaces all keys that its principal had readcaps for: the key of its directory
   /// immediately, the others in the background.
   func removeCredentialAndRekey(
-    _ principal: TreePath, in directory: InodeState, _ remove: () async throws(FilesystemError) -> Void
+    _ principal: TreePath, in directory: InodeState, keysOnly: Bool, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
     try await self.removeOrReplaceCredentialAndRekey(
-      principal, try await self.credentialFile(at: principal), in: directory, isReplaced: false, remove)
+      principal, try await self.credentialFile(at: principal), in: directory, isReplaced: false, keysOnly: keysOnly,
+      remove)
   }
 
   /// Removes a credential file, or replaces it by one with other keys. Then replaces all keys that its principal had
@@ -22,7 +23,7 @@ extension KeyRotation {
   ///   - successor: the principal's new key-agreement key, which gets new readcaps; nil for none.
   func removeOrReplaceCredentialAndRekey(
     _ principal: TreePath, _ file: CredentialFile?, in directory: InodeState, isReplaced: Bool,
-    by successor: AgreementPublicKey? = nil, _ remove: () async throws(FilesystemError) -> Void
+    by successor: AgreementPublicKey? = nil, keysOnly: Bool = false, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
     let member = try await self.core.requireMember()
     // The cluster that stores the file records its removal. This cluster must do so, too, because it may store the next
@@ -40,7 +41,8 @@ extension KeyRotation {
       }
     }
     let keyID = file.map { Digest32(sha256: $0.claims.agreementKey.x963Representation) }
-    let holder = TaskRecord.RevokedPrincipal(principal: principal, keyID: keyID, successor: successor)
+    let holder = TaskRecord.RevokedPrincipal(
+      principal: principal, keyID: keyID, successor: successor, keysOnly: keysOnly)
     // Store the task first, so that it survives a crash, but do not run it until the file is removed. After a crash,
     // the task waits while the credential exists, and finally ends without doing anything.
     let task = try await self.tasks.beginTask(.rekey, self.core.home.path, self.core.home.fileID, withdrawing: holder)
@@ -101,6 +103,12 @@ extension KeyRotation {
       }
     }
     return try await self.credentialFile(at: place)
+  }
+
+  /// Whether a path leads to the credential file of a process.
+  func isProcess(_ place: ResolvedPath) async throws(FilesystemError) -> Bool {
+    let (file, member) = (try await self.credentialFile(at: place), try await self.core.requireMember())
+    return (try? file?.verifyAsOfIssue(with: member.verifier))?.credential.kind == .process
   }
 
   /// The credential file at a resolved path; nil if the path leads to another file or to none.

@@ -13,13 +13,15 @@ package struct Removals: Sendable {
   /// Removes a name. Also deletes the file if this was its last name. Removes a name without an inode regardless of the
   /// expected type. If a certain file is expected without an inode, its version must be ``Version/absent``.
   ///
-  /// - Parameter keeping: which files go to the trash, if one is in use. A directory that contains only its own trash
-  ///   always goes there.
+  /// - Parameters:
+  ///   - keeping: which files go to the trash, if one is in use. A directory that contains only its own trash always
+  ///     goes there.
+  ///   - keysOnly: for the credential of a process: whether existing data keeps the former keys.
   /// - Returns: the new item in the trash; nil if nothing was moved there.
   @discardableResult
   package func remove(
     _ path: some FileReferenceConvertible, expecting kind: ExpectedFileType, keeping: TrashPolicy = .nothing,
-    _ request: OperationContext
+    keysOnly: Bool = false, _ request: OperationContext
   ) async throws(FilesystemError) -> TrashItem? {
     _ = try request.writingPrincipal()
     // A retried removal no longer finds the name. Look for its result before resolving the path.
@@ -44,6 +46,7 @@ package struct Removals: Sendable {
         }
         throw .notFound
       }
+      if keysOnly, try await !self.keys.isProcess(place) { throw .invalid(field: "keys_only") }
       let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
       let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)
       if kind != .file, try displacement.keepsContents() {
@@ -69,7 +72,8 @@ package struct Removals: Sendable {
       }
       return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) -> TrashItem? in
         if found.state.type == .credential {
-          try await self.keys.removeCredentialAndRekey(place.path, in: parent) { () throws(FilesystemError) in
+          try await self.keys.removeCredentialAndRekey(place.path, in: parent, keysOnly: keysOnly) {
+            () throws(FilesystemError) in
             _ = try await self.core.commitDirectoryChange(parent, removal)
           }
           return nil

@@ -13,6 +13,7 @@ package struct TaskRecord: Hashable, Sendable {
   }
 
   /// 32 hexadecimal digits: 16 that identify the owner (see ``quotaOwner``), and 16 random ones.
+  /// ``keysOnlySuffix`` can follow.
   package let id: String
   package let kind: Kind
   /// The path of the file or directory when the task began.
@@ -36,8 +37,12 @@ package struct TaskRecord: Hashable, Sendable {
     /// the field of `drainedGeneration`, so that earlier releases can read the record. They remove the readcaps without
     /// replacing them.
     fileprivate(set) var successor: UInt64?
+    /// Whether existing data keeps the former keys. Encoded in the task's id, so that earlier releases can read the
+    /// record. They seal the data again.
+    fileprivate(set) var keysOnly: Bool
 
-    init(principal: TreePath, keyID: Digest32?, successor: AgreementPublicKey? = nil) {
+    init(principal: TreePath, keyID: Digest32?, successor: AgreementPublicKey? = nil, keysOnly: Bool = false) {
+      self.keysOnly = keysOnly
       self.principal = principal
       self.keyID = keyID
       self.successor = successor.map(Self.keyFingerprint)
@@ -63,7 +68,9 @@ package struct TaskRecord: Hashable, Sendable {
     taskOwner: TaskQuotaOwner? = nil
   ) {
     let taskOwner = taskOwner ?? TaskQuotaOwner(number: .random(in: .min ... .max))
-    self.id = taskOwner.digits + TaskQuotaOwner(number: .random(in: .min ... .max)).digits
+    self.id =
+      taskOwner.digits + TaskQuotaOwner(number: .random(in: .min ... .max)).digits
+      + (holder?.keysOnly == true ? Self.keysOnlySuffix : "")
     self.kind = kind
     self.path = path
     self.file = file
@@ -82,6 +89,7 @@ package struct TaskRecord: Hashable, Sendable {
 
   private static let encodingLabel = "blocktree/task"
   private static let idByteCountMax = 64
+  private static let keysOnlySuffix = "-keys"
 
   var bytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.encodingLabel)
@@ -114,6 +122,7 @@ package struct TaskRecord: Hashable, Sendable {
       guard self.started >= 0 else { throw FilesystemError.invalid(field: "task") }
       let last = reader.isAtEnd ? nil : Optional(try reader.integer(UInt64.self))
       holder?.successor = last
+      holder?.keysOnly = id.hasSuffix(Self.keysOnlySuffix)
       self.revokedPrincipal = holder
       self.drainedGeneration = holder == nil ? last.map { Generation($0) } : nil
       try reader.requireAtEnd()

@@ -199,34 +199,6 @@ struct ProcessAdd: ClientCommand {
   }
 }
 
-/// `btrpc process remove`
-struct ProcessRemove: ClientCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "remove",
-    abstract: "Remove a process from the domain.",
-    discussion: """
-      First the process leaves its cluster. This fails if too few of the other members are running. Then its \
-      credential is removed: all processes reject it, close its connections, and it is deleted from your profile. The \
-      data on its disk stays there.
-
-      EXAMPLES:
-        btrpc process remove /node2
-      """,
-    aliases: ["rm"])
-
-  @OptionGroup var options: GlobalOptions
-
-  @Argument(
-    help: "The path of the process's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
-  var path: RemotePath
-
-  func run(_ client: Client) async throws {
-    let path = self.path.pathInDomain
-    try await CredentialRemoval(client: client, kind: .process).remove(self.path, json: self.options.json)
-    await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
-  }
-}
-
 /// `btrpc user add`
 struct UserAdd: ClientCommand {
   static let configuration = CommandConfiguration(

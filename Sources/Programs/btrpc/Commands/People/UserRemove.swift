@@ -38,15 +38,19 @@ struct CredentialRemoval {
     var path: String
   }
 
+  func requireKind(of path: RemotePath) async throws {
+    let info = try await self.client.stat(path.text, followsLink: false)
+    guard info.type == .credential,
+      try await self.client.principalKind(of: info.id, at: path) == self.kind
+    else {
+      throw CommandFailure(
+        "\(path): this is not the credential of a \(self.kind.rawValue); see 'btrpc \(self.kind.rawValue) list'")
+    }
+  }
+
   func remove(_ path: RemotePath, json: Bool) async throws {
     try await withErrorPath(path.text) {
-      let info = try await self.client.stat(path.text, followsLink: false)
-      guard info.type == .credential,
-        try await self.client.principalKind(of: info.id, at: path) == self.kind
-      else {
-        throw CommandFailure(
-          "\(path): this is not the credential of a \(self.kind.rawValue); see 'btrpc \(self.kind.rawValue) list'")
-      }
+      try await self.requireKind(of: path)
       try await self.client.removeCredential(path.text)
     }
     if json { try JSONOutput.print(Removed(path: path.pathInDomain)) }

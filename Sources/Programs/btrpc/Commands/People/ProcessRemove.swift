@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+internal import Support
+internal import Trees
+internal import Trust
+
+/// `btrpc process remove`
+struct ProcessRemove: ClientCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "remove",
+    abstract: "Remove a process from the domain.",
+    discussion: """
+      First the process leaves its cluster. This fails if too few of the other members are running. Then its \
+      credential is removed: all processes reject it, close its connections, and it is deleted from your profile. The \
+      data on its disk stays there.
+
+      All files that the process had keys for get new keys, and are encrypted again in the background. That rewrites \
+      up to the space that 'btrpc df' shows as used, and the next backup copies it all.
+
+      EXAMPLES:
+        btrpc process remove /node2
+        btrpc process remove /node2 --keys-only
+      """,
+    aliases: ["rm"])
+
+  @OptionGroup var options: GlobalOptions
+
+  @Flag(help: "For a machine that you trust: use new keys for future writes, but do not encrypt existing data again.")
+  var keysOnly: Bool = false
+
+  @Argument(
+    help: "The path of the process's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
+  var path: RemotePath
+
+  private struct Removed: Encodable {
+    let path: String
+    let keysOnly: Bool
+    /// The most bytes of contents that the directory's cluster encrypts again; nil if unknown.
+    let rewriteBytes: UInt64?
+  }
+
+  func run(_ client: Client) async throws {
+    let path: String = self.path.pathInDomain
+    let directory: String = self.path.parent?.text ?? "/"
+    let removed: Removed = try await withErrorPath(self.path.text) {
+      try await CredentialRemoval(client: client, kind: .process).requireKind(of: self.path)
+      // The directory's cluster may be lost. That must not delay the removal for long.
+      let used: UInt64? = try? await withTimeout(.seconds(2)) {
+        try await client.statFilesystem(directory).usedByteCount
+      }
+      let keysOnly: Bool = try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
+      return Removed(path: path, keysOnly: keysOnly, rewriteBytes: keysOnly ? 0 : used)
+    }
+    await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
+    if self.keysOnly, !removed.keysOnly {
+      CommandOutput.printNote("the cluster runs an earlier release, which ignores --keys-only", about: path)
+    }
+    if self.options.json { return try JSONOutput.print(removed) }
+    let amount: String = removed.rewriteBytes.map { ": up to \(Format.size($0))B in its cluster" } ?? ""
+    CommandOutput.printNote(
+      removed.keysOnly
+        ? "its keys still open existing data; 'btrpc rekey \(directory)' encrypts that again"
+        : "the data that it had keys for will be encrypted again\(amount)", about: path)
+  }
+}
