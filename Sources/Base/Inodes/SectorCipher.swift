@@ -97,31 +97,44 @@ package struct SectorCipher: Sendable {
     _ plain: ArraySlice<UInt8>, from start: UInt64, sectorSize: Int
   ) throws(IntegrityError) -> (leaves: [Leaf], run: SealedSectors) {
     let count = (plain.count + sectorSize - 1) / sectorSize
-    var sealed: [UInt8] = []
-    sealed.reserveCapacity(count * sectorSize)
-    sealed.append(contentsOf: plain)
-    sealed.append(contentsOf: repeatElement(0, count: count * sectorSize - plain.count))
     let nonces = Self.randomBytes(count * Leaf.nonceByteCount)
     var tag = [UInt8](repeating: 0, count: Leaf.tagByteCount)
     var leaves: [Leaf] = []
     leaves.reserveCapacity(count)
-    for number in 0..<count {
-      let leaf = sealed.withUnsafeMutableBytes { sealed in
-        nonces[number * Leaf.nonceByteCount..<(number + 1) * Leaf.nonceByteCount].withUnsafeBytes { nonce in
-          tag.withUnsafeMutableBytes { tag -> Leaf? in
-            let sector = UnsafeMutableRawBufferPointer(
-              rebasing: sealed[number * sectorSize..<(number + 1) * sectorSize])
-            guard self.encrypt(sector, at: start + UInt64(number), nonce: nonce, tag: tag) else { return nil }
-            return Leaf(
-              epoch: self.key.epoch, nonce: nonce, tag: UnsafeRawBufferPointer(tag),
-              digest: Digest32(hashing: UnsafeRawBufferPointer(sector)))
+    let sealed = [UInt8](unsafeUninitializedCapacity: count * sectorSize) { buffer, initializedCount in
+      let sealed = UnsafeMutableRawBufferPointer(buffer)
+      for number in 0..<count {
+        let sector = UnsafeMutableRawBufferPointer(rebasing: sealed[number * sectorSize..<(number + 1) * sectorSize])
+        let leaf = plain.dropFirst(number * sectorSize).prefix(sectorSize).withUnsafeBytes { plain in
+          nonces[number * Leaf.nonceByteCount..<(number + 1) * Leaf.nonceByteCount].withUnsafeBytes { nonce in
+            tag.withUnsafeMutableBytes { self.seal(plain, into: sector, at: start + UInt64(number), nonce, tag: $0) }
           }
         }
+        guard let leaf else { break }
+        leaves.append(leaf)
       }
-      guard let leaf else { throw .malformed }
-      leaves.append(leaf)
+      initializedCount = leaves.count * sectorSize
     }
+    guard leaves.count == count else { throw .malformed }
     return (leaves, SealedSectors(start: start, bytes: sealed, digests: leaves.map { $0.digest }))
+  }
+
+  /// Seals at most one sector of bytes, and pads them with zeros. Returns nil if that fails.
+  private func seal(
+    _ plain: UnsafeRawBufferPointer, into sector: UnsafeMutableRawBufferPointer, at index: UInt64,
+    _ nonce: UnsafeRawBufferPointer, tag: UnsafeMutableRawBufferPointer
+  ) -> Leaf? {
+    let isWhole: Bool = plain.count == sector.count
+    if !isWhole {
+      sector.initializeMemory(as: UInt8.self, repeating: 0)
+      sector.copyMemory(from: plain)
+    }
+    guard self.encrypt(sector, from: isWhole ? plain.baseAddress : nil, at: index, nonce: nonce, tag: tag) else {
+      return nil
+    }
+    return Leaf(
+      epoch: self.key.epoch, nonce: nonce, tag: UnsafeRawBufferPointer(tag),
+      digest: Digest32(hashing: UnsafeRawBufferPointer(sector)))
   }
 
   /// Opens one sector, and appends a range of its bytes to `plain`. After an error, `plain` is unchanged.
@@ -149,15 +162,17 @@ package struct SectorCipher: Sendable {
     plain.removeSubrange(start..<start + range.lowerBound)
   }
 
-  /// Encrypts bytes in place with the newest key, and fills `tag`. Returns false if that fails.
+  /// Encrypts bytes, in place or from `plain`, with the newest key, and fills `tag`. Returns false if that fails.
   private func encrypt(
-    _ bytes: UnsafeMutableRawBufferPointer, at index: UInt64, nonce: UnsafeRawBufferPointer,
+    _ bytes: UnsafeMutableRawBufferPointer, from plain: UnsafeRawPointer? = nil, at index: UInt64,
+    nonce: UnsafeRawBufferPointer,
     tag: UnsafeMutableRawBufferPointer
   ) -> Bool {
     let associated = self.associatedData(index, self.key.epoch)
     return self.key.symmetricKey.withUnsafeBytes {
       blocktree_aes_gcm_seal(
-        $0.baseAddress, nonce.baseAddress, associated, UInt(associated.count), bytes.baseAddress, UInt(bytes.count),
+        $0.baseAddress, nonce.baseAddress, associated, UInt(associated.count),
+        plain ?? UnsafeRawPointer(bytes.baseAddress), bytes.baseAddress, UInt(bytes.count),
         tag.baseAddress)
     }
   }

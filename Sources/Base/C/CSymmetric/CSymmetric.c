@@ -27,12 +27,12 @@ static _Bool end(EVP_AEAD_CTX *context, _Bool has_succeeded) {
 }
 
 _Bool blocktree_aes_gcm_seal(const void *key, const void *nonce, const void *associated, unsigned long associated_count,
-                             void *bytes, unsigned long count, void *tag) {
+                             const void *plain, void *bytes, unsigned long count, void *tag) {
   EVP_AEAD_CTX context;
   size_t written_tag_count;
   return end(&context, begin(&context, key) &&
                            EVP_AEAD_CTX_seal_scatter(&context, bytes, tag, &written_tag_count, tag_count, nonce,
-                                                     nonce_count, bytes, count, NULL, 0, associated, associated_count));
+                                                     nonce_count, plain, count, NULL, 0, associated, associated_count));
 }
 
 _Bool blocktree_aes_gcm_open(const void *key, const void *nonce, const void *associated, unsigned long associated_count,

@@ -14,9 +14,9 @@ void blocktree_sha256(const void *bytes, unsigned long count, void *digest);
 /* Fills a buffer from a cryptographically secure generator. */
 void blocktree_random_bytes(void *bytes, unsigned long count);
 
-/* Encrypts `count` bytes in place, and writes the tag. Returns false if that fails. */
+/* Encrypts `count` bytes from `plain` to `bytes`, which may be equal, and writes the tag. Returns false if that fails. */
 _Bool blocktree_aes_gcm_seal(const void *key, const void *nonce, const void *associated, unsigned long associated_count,
-                             void *bytes, unsigned long count, void *tag);
+                             const void *plain, void *bytes, unsigned long count, void *tag);
 
 /* Decrypts `count` bytes in place. Returns false if the tag does not match; the bytes are then zeros. */
 _Bool blocktree_aes_gcm_open(const void *key, const void *nonce, const void *associated, unsigned long associated_count,
