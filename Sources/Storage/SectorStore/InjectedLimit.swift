@@ -12,6 +12,7 @@ package enum InjectedLimit: String, Hashable, Sendable {
   /// A directory with more names is converted to the format for large directories.
   case smallDirectoryNames = "BLOCKTREE_INJECTED_SMALL_DIRECTORY_NAMES"
   case convertedBytesPerCommit = "BLOCKTREE_INJECTED_CONVERTED_BYTES_PER_COMMIT"
+  case uploadPieceBytes = "BLOCKTREE_INJECTED_UPLOAD_PIECE_BYTES"
 
   /// A positive number; nil if the usual limit applies.
   package var value: Int? {

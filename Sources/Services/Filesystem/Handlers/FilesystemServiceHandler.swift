@@ -320,18 +320,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       do {
         // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
         if isForLeader, header.hasOperation { try await self.filesystem.requireLeading() }
-        var piece = ReceivedDataAndZeros(data: Array(first.data), zeros: first.zeros)
-        var hasMore = try await Self.receivePiece(&piece, from: &messages)
-        while true {
-          // Seal and store one piece while the next one is being received.
-          let present = upload
-          let received = piece
-          async let stored = present.appending(received.data, zeros: received.zeros)
-          piece = ReceivedDataAndZeros()
-          if hasMore { hasMore = try await Self.receivePiece(&piece, from: &messages) }
-          upload = try await stored
-          if piece.isEmpty, !hasMore { break }
-        }
+        try await upload.receive(first.data, zeros: first.zeros)
+        while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
         // An aborted stream must not create a truncated file.
         try Task.checkCancellation()
         upload.request = try OperationContext(caller, header, content: messages.checksum)
@@ -395,27 +385,6 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     // An aborted stream must not write incomplete data.
     guard data.count == byteCount else { throw FilesystemError.invalid(field: "step_byte_count") }
     return data
-  }
-
-  /// A piece of a file that is being received: data, and the number of zeros after it.
-  private struct ReceivedDataAndZeros {
-    var data: [UInt8] = []
-    var zeros: UInt64 = 0
-    var isEmpty: Bool { self.data.isEmpty && self.zeros == 0 }
-  }
-
-  /// Receives messages until the piece is complete; false when the stream has ended.
-  private static func receivePiece(
-    _ piece: inout ReceivedDataAndZeros,
-    from messages: inout WriteMessages
-  ) async throws -> Bool {
-    if piece.isEmpty { piece.data.reserveCapacity(Upload.bufferByteCount + SectorLimits.messageByteCount) }
-    while piece.data.count < Upload.bufferByteCount, piece.zeros == 0 {
-      guard let message = try await messages.next() else { return false }
-      piece.data.append(contentsOf: message.data)
-      piece.zeros = message.zeros
-    }
-    return true
   }
 
   /// Writes in atomic steps. Combines small messages, so that each does not need its own commit. An append

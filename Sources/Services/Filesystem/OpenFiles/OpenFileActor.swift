@@ -42,6 +42,10 @@ struct OpenFileActor: AsyncActorBehaviour {
   let file: OpenFile
   let parts: FilesystemParts
   let now: @Sendable () -> ContinuousClock.Instant
+  /// Whether the last write was fast enough for a large commit.
+  var wasFast: Bool = false
+  /// Set when space is short, or the leader does not accept large commits.
+  var needsSingleWrites: Bool = false
 
   mutating func receive(_ message: OpenFileActorMessage, in context: ActorContext<OpenFileActorMessage>) async {
     switch message {
@@ -78,7 +82,32 @@ struct OpenFileActor: AsyncActorBehaviour {
     guard self.file.isOpen(at: self.now()) else { throw .notOpen }
   }
 
-  private func write(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
+  /// Stores a write in one commit with those that wait for it. Nil if the write needs a commit of its own.
+  private mutating func writeJoined(
+    _ write: OpenFileWrite, under lock: RequiredLock?
+  ) async throws(FilesystemError) -> FileInfo? {
+    guard self.wasFast, !self.needsSingleWrites, let joined = JoinedWrites(write, self.file.writes),
+      let memory = await self.parts.core.content.writeMemory.reserveLargeCommit(at: self.parts.core.member)
+    else { return nil }
+    defer { withExtendedLifetime(memory) {} }
+    do throws(FilesystemError) {
+      let info: FileInfo? = try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
+        try await joined.commit(to: self.file, under: lock, self.parts)
+      }
+      guard let info else { return nil }
+      for write in joined.writes { write.outcome = .success(info) }
+      for write in joined.writes { self.file.writes.changed(by: write.request.operation) }
+      return info
+    } catch {
+      if error.rulesOutLargeCommits { self.needsSingleWrites = true }
+      guard error == .sector(.leadershipLost) || error == .sector(.notServing) else { return nil }
+      // All of the writes may have been applied.
+      for write in joined.writes { write.outcome = .failure(error) }
+      throw error
+    }
+  }
+
+  private mutating func write(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
     try self.requireOpen()
     guard self.file.permitted.contains(.write) else { throw .permissionDenied }
     if let former = write.precedingOperation, !self.file.writes.permits(write.request.operation, after: former) {
@@ -89,6 +118,9 @@ struct OpenFileActor: AsyncActorBehaviour {
     // With such a lock, the cluster has a newer fencing token than this process, and would refuse the write.
     await self.releaseUnconfirmedLocks()
     let lock = try self.file.heldLock(at: self.now())
+    let start: ContinuousClock.Instant = .now
+    defer { self.wasFast = WriteMemory.wasFast(byteCount: FileWrites.openFileWriteByteCountMax, since: start) }
+    if let info = try await self.writeJoined(write, under: lock) { return info }
     do throws(FilesystemError) {
       let info = try await Retry.whileBusy { () async throws(FilesystemError) in
         try await self.parts.core.confirmingReads { () async throws(FilesystemError) in

@@ -85,7 +85,13 @@ extension OpenFiles {
       if data.count <= FileWrites.openFileWriteByteCountMax {
         sealed = await self.parts.handles.presealWrite(data, at: offset, of: file)
       }
-      await file.writes.wait(for: former, before: operation)
+      if let offset, attributes == nil, data.count <= FileWrites.openFileWriteByteCountMax {
+        let waiting = WaitingWrite(data, at: offset, sealed: sealed, request.about(file.fileID))
+        await file.writes.wait(for: former, before: operation, offering: waiting)
+        if let outcome = waiting.outcome { return try outcome.get() }
+      } else {
+        await file.writes.wait(for: former, before: operation)
+      }
     }
     return try await self.changeContent(
       address, .write(data, at: offset, setting: attributes, sealed: sealed), after: former, request)

@@ -19,6 +19,8 @@ final class WriteDependencies: Sendable {
     var lastNumber: UInt64 = 0
     /// The last completed change; nil if it is unknown or had no operation id.
     var last: OperationID?
+    /// By the operation that they wait for.
+    var successors: [OperationID: WaitingWrite] = [:]
   }
 
   private let state = Mutex(State())
@@ -74,6 +76,22 @@ final class WriteDependencies: Sendable {
       if !waits { waiter.resume() }
     }
   }
+
+  /// Waits like ``wait(for:before:)``, and offers the later write for the commit of `operation` meanwhile.
+  func wait(for operation: OperationID, before later: OperationID, offering write: WaitingWrite) async {
+    @Sendable func withdraw() {
+      self.state.withLock { if $0.successors[operation] === write { $0.successors[operation] = nil } }
+    }
+    self.state.withLock { $0.successors[operation] = write }
+    defer { withdraw() }
+    await withTaskCancellationHandler {
+      await self.wait(for: operation, before: later)
+    } onCancel: {
+      withdraw()
+    }
+  }
+
+  func successor(of operation: OperationID) -> WaitingWrite? { self.state.withLock { $0.successors[operation] } }
 
   /// Whether a write may follow another one: that one was the last change, or the write itself was and this is a retry.
   func permits(_ operation: OperationID?, after former: OperationID) -> Bool {

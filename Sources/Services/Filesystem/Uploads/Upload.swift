@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Foundation
 package import Inodes
 internal import SectorStore
 internal import Sectors
@@ -9,8 +10,8 @@ internal import Trust
 /// `abandon`.
 ///
 /// Up to `bufferByteCount` stay in memory, and a file of at most that size takes one commit. A longer file goes to an
-/// inode without a name, marked as pending, with one commit for each piece; the next piece is sealed at the same
-/// time. Only the owner can reach that inode, and only by its id.
+/// inode without a name, marked as pending, through a `PiecePipeline`. Only the owner can reach that inode, and only
+/// by its id.
 package struct Upload: Sendable {
   let uploads: Uploads
   var filesystem: Filesystem { self.uploads.core }
@@ -35,10 +36,13 @@ package struct Upload: Sendable {
   var request: OperationContext
   /// Handles the replaced file, by the rule at the last path lookup.
   var displacement: Displacement
-  /// The stored content or, with `isSealed`, the stored content and one more piece.
+  /// The content that the pipeline has got and, with `isSealed`, one more piece.
   var change: FileContentIO.ChangedContent
   /// Whether `change` contains a sealed piece that must be committed.
   var isSealed = false
+  /// Nil until the first piece must be stored.
+  var pipeline: PiecePipeline?
+  /// The inode's record when the pipeline was last flushed.
   var stored: InodeRecord?
   var buffer: [UInt8] = []
   let startTime: Int64
@@ -57,7 +61,7 @@ package struct Upload: Sendable {
   var lastSealTime: Int64 = 0
 
   /// Size of a piece, in bytes.
-  package static let bufferByteCount = 2 << 20
+  package static let bufferByteCount = WriteMemory.usualPieceByteCount
   /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
   /// without a stored piece, and a piece is stored when the next one is sealed.
   package static let incompletePieceAgeMax: Int64 = 15_000_000_000
@@ -66,20 +70,45 @@ package struct Upload: Sendable {
   package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
 
   /// Whether any content has left the buffer. If not, nothing is stored yet.
-  var hasSealedPiece: Bool { self.isSealed || self.stored != nil }
+  var hasSealedPiece: Bool { self.isSealed || self.pipeline != nil }
 
   /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
   /// the last are durable.
   package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {
-    if self.buffer.isEmpty {
-      self.buffer = data
-    } else {
-      self.buffer.append(contentsOf: data)
+    try await self.receive(byteCount: data.count) { range, buffer in
+      if buffer.isEmpty, range.count == data.count { buffer = data } else { buffer += data[range] }
     }
-    // Keep the last piece in memory, so that it can be committed together with the name.
-    while self.buffer.count > Self.bufferByteCount {
-      try await self.sealAndCommitPrevious(self.buffer.prefix(Self.bufferByteCount))
-      self.buffer.removeFirst(Self.bufferByteCount)
+    self.stored = try await self.pipeline?.flush()
+  }
+
+  /// Appends bytes and then zeros, without waiting until they are durable. A later call reports a failure.
+  mutating func receive(_ data: Data, zeros: UInt64) async throws(FilesystemError) {
+    try await self.receive(byteCount: data.count) { range, buffer in
+      data.withUnsafeBytes { buffer.append(contentsOf: UnsafeRawBufferPointer(rebasing: $0[range])) }
+    }
+    if zeros > 0 { try await self.append(zeros: zeros) }
+  }
+
+  /// The size at which the buffer is sealed: whole sectors, and at least its present size.
+  private var pieceByteCount: Int {
+    let isLong: Bool = self.change.content.size >= 2 * WriteMemory.pieceByteCountMax
+    let wanted: Int = isLong ? self.filesystem.content.writeMemory.pieceByteCount : WriteMemory.pieceByteCountMax
+    return Int(self.sectorCount(of: max(wanted, self.buffer.count, 1))) * self.change.content.sectorSize
+  }
+
+  /// - Parameter copy: appends a range of the new bytes to the buffer.
+  private mutating func receive(
+    byteCount: Int, copy: (Range<Int>, inout [UInt8]) -> Void
+  ) async throws(FilesystemError) {
+    var offset: Int = 0
+    while offset < byteCount {
+      let end: Int = min(byteCount, offset + self.pieceByteCount - self.buffer.count)
+      copy(offset..<end, &self.buffer)
+      offset = end
+      // Keep the last piece in memory, so that it can be committed together with the name.
+      if offset == byteCount { break }
+      try await self.sealAndCommitPrevious(self.buffer[...])
+      self.buffer.removeAll(keepingCapacity: self.buffer.capacity < 4 * self.buffer.count)
     }
     // Seal whole sectors only. The last sector may still grow.
     let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
@@ -96,7 +125,7 @@ package struct Upload: Sendable {
     let size = UInt64(self.change.content.sectorSize)
     let head = min(count, (size - start % size) % size)
     let holes = (count - head) / size * size
-    try await self.append([UInt8](repeating: 0, count: Int(head)))
+    try await self.receive(Data(count: Int(head)), zeros: 0)
     if holes > 0 {
       try await self.sealBuffer()
       do { try self.change.tree.resize(to: self.change.tree.sectorCount + holes / size) } catch {
@@ -105,7 +134,7 @@ package struct Upload: Sendable {
       self.change.content.size += holes
       self.change.finishTree()
     }
-    try await self.append([UInt8](repeating: 0, count: Int(count - head - holes)))
+    try await self.receive(Data(count: Int(count - head - holes)), zeros: 0)
   }
 
   /// Seals the buffer, which must end with a sector or the file. Adds it to the sealed piece if that has room.
@@ -119,7 +148,7 @@ package struct Upload: Sendable {
     }
     self.keySectorCount += sectors
     try await self.filesystem.content.write(
-      buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: self.stored?.version)
+      buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: nil)
     self.change.finishTree()
     if !self.isSealed { self.lastSealTime = self.filesystem.now() }
     self.isSealed = true
@@ -128,42 +157,18 @@ package struct Upload: Sendable {
   /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
   /// a tree node of its own.
   private func hasCommitRoom(for byteCount: Int) -> Bool {
-    let blocks = self.change.blocks
-    let taken = blocks.runs.reduce(blocks.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
-    return taken + 2 * byteCount <= Self.bufferByteCount
+    self.change.blocks.byteCount + 2 * byteCount <= WriteMemory.pieceByteCountMax
   }
 
-  /// Appends data and returns the advanced upload, so that one piece can be stored while the next one is received.
-  ///
-  /// - Parameter zeros: number of zeros to append after the data.
-  package consuming func appending(
-    _ data: [UInt8], zeros: UInt64 = 0
-  ) async throws(FilesystemError) -> Upload {
-    var upload = self
-    try await upload.append(data)
-    if zeros > 0 { try await upload.append(zeros: zeros) }
-    return upload
-  }
-
-  /// Seals a piece while the previous one is being committed.
+  /// Seals a piece while the previous ones are being committed.
   private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
-    let present = self
-    async let storing = present.commitPiece()
+    try await self.submitPiece()
     var next = FileContentIO.ChangedContent(content: self.change.content, tree: self.change.tree)
     // Appending does not need the tree nodes that are being committed.
     next.tree.forgetUnchangedNodes()
-    var failure: FilesystemError?
-    do throws(FilesystemError) {
-      try self.ensureKeyCapacity(of: piece.count, in: &next.content)
-      try await self.filesystem.content.write(
-        piece, at: next.content.size, to: &next, key: self.key, version: self.stored?.version)
-      next.finishTree()
-    } catch {
-      failure = error
-    }
-    // Wait for the previous piece first: `abandon()` needs to know what was stored.
-    self.stored = try await storing.get()
-    if let failure { throw failure }
+    try self.ensureKeyCapacity(of: piece.count, in: &next.content)
+    try await self.filesystem.content.write(piece, at: next.content.size, to: &next, key: self.key, version: nil)
+    next.finishTree()
     self.change = next
     self.isSealed = true
     self.lastSealTime = self.filesystem.now()
@@ -192,46 +197,26 @@ package struct Upload: Sendable {
     TreeShape.sectorCount(byteCount: UInt64(byteCount), sectorSize: self.change.content.sectorSize)
   }
 
-  /// Commits the sealed piece, if there is one.
-  private mutating func storePiece() async throws(FilesystemError) {
-    self.stored = try await self.commitPiece().get()
+  /// Passes the sealed piece to the pipeline, if there is one.
+  private mutating func submitPiece() async throws(FilesystemError) {
+    guard self.isSealed else { return }
+    if self.pipeline == nil { self.pipeline = PiecePipeline(PieceCommits(self)) }
+    let room = RoomRequest(self, storing: self.change.content, isLast: false)
+    try await self.pipeline?.add(PieceCommits.Piece(change: self.change, room: room))
     self.change.blocks = Commit.Blocks()
     self.isSealed = false
   }
 
-  /// Commits the sealed piece, and returns the inode's record.
-  private func commitPiece() async -> Result<InodeRecord?, FilesystemError> {
-    guard self.isSealed else { return .success(self.stored) }
-    do throws(FilesystemError) {
-      return .success(
-        try await Retry.whileUnreachable { () async throws(FilesystemError) in
-          try await self.attemptPieceCommit()
-        })
-    } catch {
-      return .failure(error)
-    }
-  }
-
-  private func attemptPieceCommit() async throws(FilesystemError) -> InodeRecord {
-    var edit = Edit(self.filesystem, caller: self.request.caller)
-    edit.roomRequest = RoomRequest(self, storing: self.change.content, isLast: false)
-    if let stored = self.stored {
-      var draft = Edit.RecordDraft(stored)
-      edit.setContent(of: &draft, to: self.change)
-      edit.put(draft)
-    } else {
-      try edit.createNamelessInode(
-        self.fileID, in: self.parent.fileID,
-        owner: try self.request.writingPrincipal(), change: self.change, operation: self.request.operation)
-    }
-    guard let record = try await self.filesystem.commit(&edit)?[self.fileID] else { throw .contended }
-    return record
+  /// Returns when all sealed pieces are durable.
+  private mutating func storePiece() async throws(FilesystemError) {
+    try await self.submitPiece()
+    self.stored = try await self.pipeline?.flush()
   }
 
   /// Stores all pieces but the last, and returns the complete content.
   private mutating func completeContent() async throws(FilesystemError) -> FileContentIO.ChangedContent {
     // A small file takes one commit, even if it has holes.
-    if self.stored != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
+    if self.pipeline != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
     var change = self.change
     if !self.buffer.isEmpty {
       try await self.filesystem.content.write(
@@ -338,8 +323,9 @@ package struct Upload: Sendable {
     return FileInfo(nameless: file, content: content, rules: rules)
   }
 
-  /// Removes the stored pieces, including those stored by an advanced copy of this value.
+  /// Removes the stored pieces.
   package func abandon() async {
+    await self.pipeline?.stop()
     self.filesystem.pendingCrossClusterInodes.removeInodeAwaitingName(self.fileID)
     guard let stored = try? await self.filesystem.newestRecord(self.fileID), stored.links.part.count == 0 else {
       return

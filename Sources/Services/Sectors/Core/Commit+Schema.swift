@@ -13,8 +13,10 @@ extension Commit {
   /// Parses a request. Checks its form, but no signatures.
   ///
   /// - Parameter sectorSize: the sector size of the generation.
-  package init(_ message: Blocktree_V1_CommitRequest, sectorSize: Int) throws(SectorError) {
-    try Self.checkCounts(message)
+  package init(_ message: Blocktree_V1_CommitRequest, sectorSize: Int, isFromFilesystem: Bool = false)
+    throws(SectorError)
+  {
+    try Self.checkCounts(message, isFromFilesystem: isFromFilesystem)
     self.init()
     if !message.completed.isEmpty {
       guard !message.hasOperation else { throw .invalid(field: "completed") }
@@ -66,7 +68,7 @@ extension Commit {
     }
   }
 
-  private static func checkCounts(_ message: Blocktree_V1_CommitRequest) throws(SectorError) {
+  private static func checkCounts(_ message: Blocktree_V1_CommitRequest, isFromFilesystem: Bool) throws(SectorError) {
     let byteCount = message.blocks.reduce(0) { sum, blocks in
       sum + blocks.blocks.reduce(0) { $0 + $1.bytes.count }
     }
@@ -75,7 +77,7 @@ extension Commit {
       ("records", message.records.count, SectorLimits.commitRecordsMax),
       ("removals", message.removals.count, SectorLimits.commitRecordsMax),
       ("blocks", message.blocks.count, SectorLimits.commitRecordsMax),
-      ("blocks", byteCount, SectorLimits.commitByteCountMax),
+      ("blocks", byteCount, isFromFilesystem ? SectorLimits.largeCommitByteCountMax : SectorLimits.commitByteCountMax),
       ("chains", message.chains.count, SectorLimits.chainsMax),
       ("locks", message.locks.count, LockLimits.requiredLocksPerCommitMax),
       ("completed", message.completed.count, SectorLimits.operationsPerCommitMax),
@@ -210,7 +212,7 @@ extension Commit.Blocks {
       while end < rest.endIndex, rest[end].index == rest[end - 1].index + 1 { end += 1 }
       var bytes: [UInt8] = []
       bytes.reserveCapacity((end - rest.startIndex) * sectorSize)
-      for sector in rest[..<end] { bytes.append(contentsOf: sector.bytes) }
+      for sector in rest[..<end] { sector.bytes.withUnsafeBytes { bytes.append(contentsOf: $0) } }
       self.runs.append(SealedSectors(start: first.index, bytes: bytes, sectorSize: sectorSize))
       rest = rest[end...]
     }

@@ -65,6 +65,10 @@ package struct Commit: Sendable {
     package var nodes: [TreeNodePosition: [UInt8]] = [:]
 
     package init() {}
+
+    package var byteCount: Int {
+      self.runs.reduce(self.nodes.count * TreeShape.nodeByteCount) { $0 + $1.ciphertext.count }
+    }
   }
 
   /// Identifies the changes of this commit. It needs no key, because the sector service knows them. The records cover
@@ -97,11 +101,15 @@ package struct Commit: Sendable {
     }
   }
 
+  /// The limit of ``blockByteCount``.
+  func blockByteCountMax(isFromFilesystem: Bool) -> Int {
+    isFromFilesystem && self.records.count == 1 && self.conditions.count <= 1 && self.removals.isEmpty
+      && self.chains.isEmpty ? SectorLimits.largeCommitByteCountMax : SectorLimits.commitByteCountMax
+  }
+
   /// Bytes of sectors and tree nodes.
   package var blockByteCount: Int {
-    self.blocks.values.reduce(0) { sum, blocks in
-      sum + blocks.runs.reduce(0) { $0 + $1.ciphertext.count } + blocks.nodes.count * TreeShape.nodeByteCount
-    }
+    self.blocks.values.reduce(0) { $0 + $1.byteCount }
   }
 }
 
@@ -147,6 +155,9 @@ package struct CommitReceipt: Sendable {
 package enum SectorLimits {
   /// The most bytes of sectors and tree nodes in a commit.
   package static let commitByteCountMax = 4 << 20
+  /// The most such bytes if a filesystem service changes a single inode. The rest of that log entry takes less than 256
+  /// KiB, so it fits into one append.
+  package static let largeCommitByteCountMax: Int = (8 << 20) - (256 << 10)
   /// The most records in a commit. Conditions and removals have the same limit.
   package static let commitRecordsMax = 1_024
   /// The most records in one read.

@@ -81,7 +81,7 @@ extension SectorCluster {
   private func commitValidationResult(
     of commit: Commit, by committer: Committer, _ view: ValidationContext, _ departed: inout [TreePath]
   ) async throws(SectorError) -> AcceptedOrRepeated {
-    try Self.checkLimits(commit)
+    try Self.checkLimits(commit, by: committer)
     var view = view
     // The present state of the inodes that the commit changes or removes.
     var presentInodes: [FileID: NewestInode] = [:]
@@ -143,14 +143,14 @@ extension SectorCluster {
     return .accepted(accepted)
   }
 
-  private static func checkLimits(_ commit: Commit) throws(SectorError) {
+  private static func checkLimits(_ commit: Commit, by committer: Committer) throws(SectorError) {
     let limits: [(String, Int, Int)] = [
       ("records", commit.records.count, SectorLimits.commitRecordsMax),
       ("conditions", commit.conditions.count, SectorLimits.commitRecordsMax),
       ("removals", commit.removals.count, SectorLimits.commitRecordsMax),
       ("chains", commit.chains.count, SectorLimits.chainsMax),
       ("locks", commit.requiredLocks.count, LockLimits.requiredLocksPerCommitMax),
-      ("blocks", commit.blockByteCount, SectorLimits.commitByteCountMax),
+      ("blocks", commit.blockByteCount, commit.blockByteCountMax(isFromFilesystem: committer.directory != nil)),
     ]
     for (what, found, limit) in limits where found > limit { throw .tooLarge(what, limit: limit, found: found) }
     // A filesystem service cancels an operation by completing it without any change.

@@ -227,7 +227,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     request: Blocktree_V1_CommitRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CommitResponse {
     let caller = try self.cluster.roles.caller(context)
-    let commit = try Commit(request, sectorSize: self.cluster.sectorSize)
+    let isFromFilesystem: Bool = self.cluster.roles.filesystemServiceDirectory(of: caller) != nil
+    let commit = try Commit(request, sectorSize: self.cluster.sectorSize, isFromFilesystem: isFromFilesystem)
     let operation = commit.operations.first?.id
     let (outcome, signature) = try await self.commitBatcher.performInBatch(commit, by: caller, on: context.executor)
     switch outcome {

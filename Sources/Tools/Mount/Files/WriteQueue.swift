@@ -44,8 +44,8 @@ actor WriteQueue {
   private var isDrainingAfterFailure = false
   private var waiters: [CheckedContinuation<Void, Never>] = []
 
-  /// Maximum number of steps in progress: one being stored, one at the process, and one on its way there.
-  private static let concurrentStepsMax = 3
+  /// Maximum number of steps in progress: three that the process stores in one commit, and two on their way.
+  private static let concurrentStepsMax = 5
 
   init(_ backgroundWork: BackgroundWork, _ held: MemoryUsage, store: @escaping Store) {
     self.backgroundWork = backgroundWork

@@ -55,7 +55,12 @@ enum Retry {
     _ body: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
     try await Self.retrying(with: .whileUnreachable, body) { error in
-      if case .sector(.unreachable) = error { true } else { false }
+      switch error {
+      case .sector(.unreachable): true
+      // The leader's log may be full of other uploads. But after stale reads, the whole operation must be retried.
+      case .sector(.busy): ReadConfirmation.currentDeferred?.hasPossiblyStaleReads != true
+      default: false
+      }
     }
   }
 

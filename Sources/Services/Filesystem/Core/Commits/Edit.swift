@@ -87,6 +87,8 @@ struct Edit: Sendable {
   /// Inodes that the edit does not change, but whose versions are conditions of the commit.
   private var requiredUnchanged: Set<FileID> = []
   private(set) var operations: [Commit.Operation] = []
+  /// Further conditions of the commit.
+  var conditions: [Commit.Condition] = []
   /// Locks that must still be held at the commit.
   var requiredLocks: [RequiredLock] = []
   /// Whether the commit must fail if it deletes an inode that a program has open. If false, the inode is deleted even
@@ -440,6 +442,7 @@ struct Edit: Sendable {
 
   func sign() throws(FilesystemError) -> Commit {
     var commit = Commit()
+    commit.conditions = self.conditions
     commit.operations = self.operations
     commit.isForOtherCallers = !self.operations.isEmpty
     commit.requiredLocks = self.requiredLocks

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import SectorStore
+internal import Sectors
+private import Synchronization
+
+/// Shares the memory of this process among large writes. No write waits for it, so a stalled one cannot block another:
+/// with less memory, a write continues in smaller commits.
+final class WriteMemory: Sendable {
+  /// A share of the memory, which is returned when the object is released.
+  final class Reservation: Sendable {
+    private let release: @Sendable () -> Void
+
+    fileprivate init(release: @escaping @Sendable () -> Void) { self.release = release }
+
+    deinit { self.release() }
+  }
+
+  /// The most large commits that are being gathered or stored. This also limits the wait of a small write in the log.
+  static let largeCommitsMax: Int = 4
+  static let usualPieceByteCount: Int = 2 << 20
+  static let pieceByteCountMax: Int = InjectedLimit.uploadPieceBytes.value ?? WriteMemory.usualPieceByteCount
+  /// More uploads than this get smaller pieces.
+  private static let fullSizeUploadsMax: Int = 8
+  /// On a fuller disk, a large commit could be refused although its parts fit, and cause a change of leaders.
+  private static let freeDiskByteCountMin: UInt64 = 64 * UInt64(WriteMemory.pieceByteCountMax)
+  /// At this rate, two large commits take half the timeout of a call to the leader.
+  private static let bytesPerSecondMin: Int = 3 << 20
+
+  private let counts: Mutex<(uploads: Int, largeCommits: Int)> = Mutex((0, 0))
+
+  var largeCommitCount: Int { self.counts.withLock { $0.largeCommits } }
+
+  /// The size of the further pieces of a long upload. Four of them fit into a large commit with their tree nodes.
+  var pieceByteCount: Int {
+    let share: Int = 15 * Self.fullSizeUploadsMax / max(self.counts.withLock { $0.uploads }, Self.fullSizeUploadsMax)
+    return Self.pieceByteCountMax / 16 * max(share, 1)
+  }
+
+  /// Whether a commit was so fast that large ones may follow it.
+  static func wasFast(byteCount: Int, since start: ContinuousClock.Instant) -> Bool {
+    // The time of a small commit is mostly latency.
+    .now - start < Duration.seconds(max(byteCount, Self.usualPieceByteCount)) / Self.bytesPerSecondMin
+  }
+
+  func registerUpload() -> Reservation {
+    self.counts.withLock { $0.uploads += 1 }
+    return Reservation { self.counts.withLock { $0.uploads -= 1 } }
+  }
+
+  /// Nil if memory or the member's disk space is short.
+  func reserveLargeCommit(at member: SectorCluster?) async -> Reservation? {
+    if let free = try? await member?.usage().freeBytes, free < Self.freeDiskByteCountMin { return nil }
+    return self.counts.withLock { counts in
+      guard counts.largeCommits < Self.largeCommitsMax else { return nil }
+      counts.largeCommits += 1
+      return Reservation { self.counts.withLock { $0.largeCommits -= 1 } }
+    }
+  }
+}
