@@ -10,12 +10,10 @@ internal import Signals
 struct BTBench: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "btbench",
-    abstract: "Measures nodes over mutual TLS, and compares them with the machine's limits and other systems.",
+    abstract: "Measures nodes over mutual TLS, and compares them with other systems.",
     subcommands: [
-      NodeCommand.self, ClusterCommand.self, ClusterLoadCommand.self, ReadsCommand.self, RoutesCommand.self,
-      ActorMessagesCommand.self, RelayCommand.self, MessageEchoCommand.self, MountBenchCommand.self, TableCommand.self,
-      SafeguardsCommand.self, BusyCoreCommand.self, DirectoriesCommand.self, LeasesCommand.self,
-      HoldLeasesCommand.self,
+      NodeCommand.self, ClusterCommand.self, ClusterLoadCommand.self, MessagesCommand.self,
+      MessageEchoCommand.self, TableCommand.self, DirectoriesCommand.self,
     ],
     defaultSubcommand: NodeCommand.self)
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-internal import Synchronization
 
 /// Writes and reads whole files through the filesystem service.
 struct FileLoads: Sendable {
@@ -12,9 +11,6 @@ struct FileLoads: Sendable {
 
   static let pieceByteCount = 128 << 10
   static let smallByteCount = 4_096
-  private static let filesInFlight = 16
-
-  // MARK: A large file
 
   /// Writes a large file durably, reads it, and removes it.
   func measureLargeFile(_ figures: inout Figures) async throws {
@@ -57,41 +53,6 @@ struct FileLoads: Sendable {
         position += UInt64(bytes.count)
       }
       guard position == byteCount else { throw BenchFailure("\(path) ended after \(position) bytes") }
-    }
-  }
-
-  // MARK: Small files
-
-  /// Creates files of one sector, each durably, reads them, and removes them.
-  func measureSmallFiles(_ figures: inout Figures) async throws {
-    let directory = "\(self.directory)/files"
-    try await self.client.makeDirectory(directory)
-    let bytes = PseudorandomData.bytes(Self.smallByteCount)
-    let creating = try await self.measureFileRate { number in
-      try await self.client.writeBytes(bytes, to: "\(directory)/file-\(number)", .create)
-    }
-    figures.add("files.create", creating, "files/s")
-    let reading = try await self.measureFileRate { number in
-      guard try await self.client.readBytes("\(directory)/file-\(number)", count: 1 << 16).bytes == bytes else {
-        throw BenchFailure("file-\(number) differs from the written data")
-      }
-    }
-    figures.add("files.read", reading, "files/s")
-    _ = try await self.measureFileRate { try await self.client.remove("\(directory)/file-\($0)") }
-    try await self.client.remove(directory, .directory)
-  }
-
-  /// Runs `body` for each small file, and returns files per second.
-  func measureFileRate(_ body: @escaping @Sendable (Int) async throws -> Void) async throws -> Double {
-    let next = Atomic(0)
-    let count = self.scale.fileCount
-    return try await self.client.onEventLoop {
-      try await ConcurrentLoad(inFlight: Self.filesInFlight, duration: nil).measureCallRate {
-        let number = next.add(1, ordering: .relaxed).oldValue
-        guard number < count else { return false }
-        try await body(number)
-        return true
-      }
     }
   }
 }

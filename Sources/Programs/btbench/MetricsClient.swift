@@ -11,17 +11,6 @@ struct MetricsClient: Sendable {
   /// A larger response cannot come from a node.
   private static let responseByteCountMax = 4 << 20
 
-  /// The number of finished calls of a method, including failed ones.
-  ///
-  /// - Parameter method: with the service's name: `blocktree.v1.FilesystemService/Read`.
-  func callCount(of method: String) async throws -> Int {
-    // blocktree_calls_total{method="…",status="OK"} 12
-    let lines = try await self.metricsPage().split(separator: "\n").filter {
-      $0.hasPrefix("blocktree_calls_total{") && $0.contains("\"\(method)\"")
-    }
-    return lines.reduce(0) { sum, line in sum + (line.split(separator: " ").last.flatMap { Int($0) } ?? 0) }
-  }
-
   /// The value of a counter without labels.
   ///
   /// - Throws: if the node does not have this counter.

@@ -9,36 +9,31 @@ struct NodeBench: Bench {
   let setup: BenchSetup
   let scale: Scale
   let phases: [NodeBenchPhase]
-  let btbenchPath: String
   /// The directory with the load generator for grpc-go.
   let grpcLoadDirectory: String
 
   func comparisons(of figures: Figures) -> [SystemComparison] {
     let files = TLSBaseline.cipherSuites.map { SystemComparison.ReferenceFigure(name: "nginx", figure: $0.name) }
-    return Self.smallCallComparisons(suffix: "", words: "")
-      + Self.smallCallComparisons(suffix: BusyMachine.figureSuffix, words: " on a busy machine") + [
-        SystemComparison("a Go client: large file, read", "go.download", beside: files),
-        SystemComparison("start of btrpc", CommandStartBench.figureName),
-        SystemComparison("one process: large file, written", "transfer.write"),
-        SystemComparison("one process: large file, read", "transfer.read", beside: files),
-      ] + ExposedCallLoads.comparisons
+    return Self.smallCallComparisons + [
+      SystemComparison("a Go client: large file, read", "go.download", beside: files),
+      SystemComparison("start of btrpc", CommandStartBench.figureName),
+      SystemComparison("one process: large file, written", "transfer.write"),
+      SystemComparison("one process: large file, read", "transfer.read", beside: files),
+    ] + ExposedCallLoads.comparisons
   }
 
-  /// - Parameters:
-  ///   - suffix: added to the figures' names.
-  ///   - words: added to the rows' names.
-  private static func smallCallComparisons(suffix: String, words: String) -> [SystemComparison] {
+  private static var smallCallComparisons: [SystemComparison] {
     let inFlight = GoGRPCClientLoads.smallCallsInFlight
     let reads = GoGRPCClientLoads.readFigures.map { inFlight, name in
       SystemComparison(
-        "a Go client: files of 4 KiB, \(inFlight) in flight\(words)", name + suffix,
-        beside: [.init(name: "grpc-go", figure: GRPCBaseline.figureName(inFlight: inFlight) + suffix)])
+        "a Go client: files of 4 KiB, \(inFlight) in flight", name,
+        beside: [.init(name: "grpc-go", figure: GRPCBaseline.figureName(inFlight: inFlight))])
     }
     return [
       SystemComparison(
-        "a Go client: smallest calls, \(inFlight) in flight\(words)", "go.health.\(inFlight)\(suffix)",
-        beside: [.init(name: "grpc-go", figure: GRPCBaseline.smallFigureName + suffix)]),
-      SystemComparison("a Go client: Stat, \(inFlight) in flight\(words)", "go.stat.\(inFlight)\(suffix)"),
+        "a Go client: smallest calls, \(inFlight) in flight", "go.health.\(inFlight)",
+        beside: [.init(name: "grpc-go", figure: GRPCBaseline.smallFigureName)]),
+      SystemComparison("a Go client: Stat, \(inFlight) in flight", "go.stat.\(inFlight)"),
     ] + reads
   }
 
@@ -103,14 +98,8 @@ struct NodeBench: Bench {
         try await ExposedCallLoads(
           clients: loads, btrpcPath: self.setup.btrpcPath, directory: "\(self.setup.workDirectory)/exposed"
         ).measure(&figures)
-      case .busy:
-        try await site.withSmallFile { file in
-          try await BusyMachine.runWhileBusy(program: self.btbenchPath, log: "\(self.setup.workDirectory)/busy.log") {
-            try await self.grpcBaseline.measure(suffix: BusyMachine.figureSuffix, &figures)
-            try await loads.measureSmallCalls(file: file, suffix: BusyMachine.figureSuffix, &figures)
-          }
-        }
-      default: try await site.measure(phase, &figures)
+      case .transfer: try await site.fileLoads.measureLargeFile(&figures)
+      case .tls, .grpc, .start: break
       }
     }
     for (name, memory) in memories {
@@ -121,10 +110,7 @@ struct NodeBench: Bench {
   }
 
   private func measureBaseline(_ phase: NodeBenchPhase, _ figures: inout Figures) async throws {
-    let yardsticks = DiskAndProcessorBaselines(scale: self.scale, directory: "\(self.setup.workDirectory)/yardstick")
     switch phase {
-    case .disk: try await yardsticks.measureDisk(&figures)
-    case .crypto: try await yardsticks.measureEncryptionAndHashing(&figures)
     case .tls:
       let baseline = TLSBaseline(
         transferByteCount: self.scale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
@@ -133,7 +119,7 @@ struct NodeBench: Bench {
     case .start:
       try await CommandStartBench(btrpcPath: self.setup.btrpcPath, log: "\(self.setup.workDirectory)/start.log")
         .measure(&figures)
-    case .clients, .exposed, .busy, .commits, .reads, .stat, .transfer, .files: break
+    case .clients, .exposed, .transfer: break
     }
   }
 }

@@ -2,11 +2,11 @@
 
 internal import ArgumentParser
 
-/// `btbench node`: measures a node in its own process, with a client in this process, and the machine itself.
+/// `btbench node`: measures a node in its own process, with a client in this process.
 struct NodeCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "node",
-    abstract: "Measures a node over mutual TLS, beside the machine's disk, grpc-go and nginx.",
+    abstract: "Measures a node over mutual TLS, beside grpc-go and nginx.",
     discussion: """
       Starts the btnode beside this program, in a temporary directory. Figures are medians of all runs, with the lowest \
       and the highest; ratios are taken in each run. If a phase fails, the other phases are still measured, and the exit \
@@ -29,7 +29,6 @@ struct NodeCommand: AsyncParsableCommand {
     try await self.common.measureAndPrint(runCount: self.repetition.runs, default: 3) { setup in
       NodeBench(
         setup: setup, scale: self.common.quick ? .quick : .full, phases: NodeBenchPhase.selected(by: self.only),
-        btbenchPath: "\(BTBench.programDirectory)/btbench",
         grpcLoadDirectory: self.grpc)
     }
   }

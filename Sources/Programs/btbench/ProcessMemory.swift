@@ -1,19 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Foundation
-private import Glibc
 
 /// A process's resident memory (proc_pid_status(5)).
 struct ProcessMemory: Sendable {
   let pid: Int32
-
-  /// The resident memory of this process (proc(5), statm).
-  static var residentByteCount: Int? {
-    guard let text = try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8) else { return nil }
-    return text.split(separator: " ").dropFirst().first.flatMap { Int($0) }.map {
-      $0 * Int(sysconf(Int32(_SC_PAGESIZE)))
-    }
-  }
 
   /// Resets the peak to the current value (proc_pid_clear_refs(5)). If this is not permitted, the peak since the start
   /// of the process remains.

@@ -13,13 +13,3 @@ struct RunsOption: ParsableArguments {
     guard Self.allowedCounts.contains(self.runs ?? 1) else { throw ValidationError("--runs must be 1 to 100.") }
   }
 }
-
-/// `--rounds`, for benchmarks that alternate between short loads.
-struct RoundsOption: ParsableArguments {
-  @Option(help: "The number of rounds.")
-  var rounds: Int?
-
-  func validate() throws {
-    guard RunsOption.allowedCounts.contains(self.rounds ?? 1) else { throw ValidationError("--rounds: 1 to 100") }
-  }
-}

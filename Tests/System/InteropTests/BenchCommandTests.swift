@@ -25,7 +25,7 @@ struct BenchCommandTests {
   func quick() async throws {
     let scratch = try Scratch()
     let results = try Scratch()
-    let phases = ["commits", "reads", "stat", "transfer", "files"]
+    let phases = ["start", "transfer"]
     let json = "\(results.path)/report.json"
     let end = try await Program.succeed(
       "btbench",
@@ -33,10 +33,7 @@ struct BenchCommandTests {
     let report = try JSONDecoder().decode(Report.self, from: Data(contentsOf: URL(filePath: json)))
     #expect(report.figures.allSatisfy { $0.median > 0 && $0.median.isFinite }, "\(report)")
     #expect(report.failures == [])
-    for name in phases.map({ "memory.node.\($0)" }) {
-      #expect(report.figures.contains { $0.name == name })
-      #expect(end.output.contains("\n\(name) "), "\(end.output)")
-    }
+    #expect(end.output.contains("\nmemory.node.transfer "), "\(end.output)")
     #expect(report.rows.map(\.name).contains("one process: large file, read"))
     for row in report.rows { #expect(end.output.contains("\n\(row.name) "), "\(end.output)") }
     try scratch.expectNothingLeft()
@@ -51,28 +48,15 @@ struct BenchCommandTests {
     let end = try await Program.run(
       "btbench",
       [
-        "--quick", "--only", "start", "--only", "grpc", "--only", "stat", "--tool", "/bin/false", "--grpc",
+        "--quick", "--only", "start", "--only", "grpc", "--only", "transfer", "--tool", "/bin/false", "--grpc",
         scratch.path,
         "--dir", scratch.path, "--json", json,
       ])
     #expect(end.status == 1 && end.errors.contains("run 1, start: "), "\(end)")
-    #expect(end.output.contains("\nstat.unary.16 ") && end.output.contains("grpcload is missing"), "\(end)")
+    #expect(end.output.contains("\nmemory.node.transfer ") && end.output.contains("grpcload is missing"), "\(end)")
     let report = try JSONDecoder().decode(Report.self, from: Data(contentsOf: URL(filePath: json)))
-    #expect(report.figures.contains { $0.name == "stat.unary.16" })
+    #expect(report.figures.contains { $0.name == "transfer.read" })
     #expect(report.failures.count == 1 && report.failures.allSatisfy { $0.hasPrefix("run 1, start: ") }, "\(report)")
-    try scratch.expectNothingLeft()
-  }
-
-  @Test("the benchmark measures former versions, limits on space and a file out of a backup", .soak)
-  func safeguards() async throws {
-    let scratch = try Scratch()
-    let results = try Scratch()
-    let json = "\(results.path)/report.json"
-    try await Program.succeed("btbench", ["safeguards", "--quick", "--dir", scratch.path, "--json", json])
-    let report = try JSONDecoder().decode(Report.self, from: Data(contentsOf: URL(filePath: json)))
-    let names = ["backup.get", "create.plain", "create.quota", "replace.plain", "replace.versions"]
-    #expect(report.figures.map(\.name).sorted() == names)
-    #expect(report.figures.allSatisfy { $0.median > 0 && $0.median.isFinite }, "\(report)")
     try scratch.expectNothingLeft()
   }
 
@@ -108,49 +92,15 @@ struct BenchCommandTests {
     #expect(wrong.status == 1 && wrong.errors.contains("/dev/null is not a benchmark result"))
   }
 
-  private struct RoutesReport: Decodable {
-    struct Trie: Decodable {
-      var scopeCount: Int
-      var countedBytesPerEntry: Double
-    }
-
-    struct Domain: Decodable {
-      var processCount: Int
-      var findCount: Int
-      var wrongCount: Int
-    }
-
-    var trie: Trie
-    var climbing: [Domain]
-    var rootFirst: [Domain]
-  }
-
-  @Test("the benchmark fills a trie of routes, and simulates domains without a wrong result")
-  func routes() async throws {
-    let results = try Scratch()
-    let json = "\(results.path)/report.json"
-    try await Program.succeed(
-      "btbench", ["routes", "--quick", "--scopes", "5000", "--processes", "60", "--json", json])
-    let report = try JSONDecoder().decode(RoutesReport.self, from: Data(contentsOf: URL(filePath: json)))
-    #expect(report.trie.scopeCount == 5_000)
-    // The count does not depend on the machine.
-    #expect(report.trie.countedBytesPerEntry > 0 && report.trie.countedBytesPerEntry < 200)
-    for domains in [report.climbing, report.rootFirst] {
-      #expect(domains.count == 1)
-      #expect(domains.allSatisfy { $0.processCount >= 60 && $0.findCount > 0 && $0.wrongCount == 0 })
-    }
-  }
-
-  @Test("the benchmark measures messages between actors of one process")
+  @Test("the benchmark measures messages between two programs")
   func messages() async throws {
     let results = try Scratch()
     let json = "\(results.path)/report.json"
-    try await Program.succeed("btbench", ["messages", "--local", "--quick", "--json", json])
+    try await Program.succeed(
+      "btbench", ["messages", "--quick", "--dir", results.path, "--peers", results.path, "--json", json])
     let report = try JSONDecoder().decode(Report.self, from: Data(contentsOf: URL(filePath: json)))
-    for name in ["ask", "ask.async", "ask.async.64", "tell", "tell.async"] {
-      #expect(report.figures.contains { $0.name == "local.\(name)" && $0.median > 0 }, "\(name)")
+    for name in ["ask.1", "ask.64", "tell"] {
+      #expect(report.figures.contains { $0.name == "message.\(name)" && $0.median > 0 }, "\(name)")
     }
-    // The size does not depend on the machine: a million actors fit into 1 GiB.
-    #expect(report.figures.allSatisfy { $0.name != "actors.idle" || $0.median < 1_073 })
   }
 }

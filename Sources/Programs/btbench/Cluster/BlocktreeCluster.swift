@@ -173,11 +173,6 @@ struct BlocktreeCluster: MeasuredCluster {
     try await ExternalProgram.run(self.programs.btrpcPath, ["--profile", self.ownerProfile] + arguments, log: self.log)
   }
 
-  /// Removes the store of a stopped member, to simulate the loss of its disk.
-  func removeStore(of member: Int) throws {
-    try FileManager.default.removeItem(atPath: "\(self.nodeDirectory(member))/generation-1")
-  }
-
   // MARK: Loads
 
   /// Does nothing: each load generator writes the data that it reads.

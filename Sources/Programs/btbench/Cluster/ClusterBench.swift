@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
-internal import BlocktreeClient
 internal import Foundation
 
 /// The parts of the cluster benchmark that can run on their own.
@@ -14,12 +13,8 @@ enum ClusterPhase: String, BenchPart {
   case idle
   /// The time without successful writes after the leader was killed.
   case failover
-  /// A large file. Only for Blocktree, because etcd has no files. The comparison is with nginx.
-  case transfer
-  /// Small files. Only for Blocktree.
-  case files
-  /// The recovery of a member that has lost its store. Only for Blocktree.
-  case catchup
+  /// The time until a watcher learns of a change. Only for Blocktree.
+  case watch
 }
 
 /// The systems whose clusters are measured.
@@ -62,10 +57,7 @@ struct ClusterBench: Bench {
         ]
       }
     }
-    let files = TLSBaseline.cipherSuites.map { SystemComparison.ReferenceFigure(name: "nginx", figure: $0.name) }
     return loads + [
-      SystemComparison("large file, written", "blocktree.transfer.write"),
-      SystemComparison("large file, read", "blocktree.transfer.read", beside: files),
       SystemComparison("a change seen by a watcher at another process", "blocktree.watch.follower.p50"),
       Self.comparisonWithEtcd("gap after kill -9 of the leader", "failover.gap"),
       Self.comparisonWithEtcd("idle, a member", "idle.member"),
@@ -122,18 +114,10 @@ struct ClusterBench: Bench {
               }
             }
           }
-        case .transfer, .files, .catchup:
-          // Measure nginx only if Blocktree's cluster is paused, which happens only beside another cluster.
-          if phase == .transfer, self.systems.count > 1 {
-            try await record.attempt("run \(run), nginx") { record in
-              let baseline = TLSBaseline(
-                transferByteCount: self.scale.transferByteCount, directory: "\(self.setup.workDirectory)/tls")
-              try await baseline.measure(&record.figures)
-            }
-          }
+        case .watch:
           try await turns.runExclusively(.blocktree, "\(phase)", &record) { cluster, record in
             guard let site = cluster as? BlocktreeCluster else { return }
-            try await self.measureFiles(phase, site, &record.figures)
+            try await self.measureWatches(site, &record.figures)
           }
         }
       }
@@ -209,7 +193,7 @@ struct ClusterBench: Bench {
     try await Task.sleep(for: .seconds(1))
   }
 
-  private func measureFiles(_ phase: ClusterPhase, _ site: BlocktreeCluster, _ figures: inout Figures) async throws {
+  private func measureWatches(_ site: BlocktreeCluster, _ figures: inout Figures) async throws {
     let leader = try await site.waitForLeader()
     var own = Figures()
     defer {
@@ -217,68 +201,11 @@ struct ClusterBench: Bench {
         for value in series.values { figures.add("\(ClusterSystem.blocktree).\(series.name)", value, series.unit) }
       }
     }
-    let before = (time: ContinuousClock.now, processor: ProcessorTime.of(site.members.pids))
-    switch phase {
-    case .transfer: try await site.withFileLoads(leader, self.scale) { try await $0.measureLargeFile(&own) }
-    case .files:
-      try await site.withFileLoads(leader, self.scale) {
-        try await $0.measureSmallFiles(&own)
-        try await $0.measureWatch(&own)
-        if let follower = site.members.indices.first(where: { $0 != leader }) {
-          try await $0.measureWatch(atMember: follower, of: site, &own)
-        }
+    try await site.withFileLoads(leader, self.scale) {
+      try await $0.measureWatch(&own)
+      if let follower = site.members.indices.first(where: { $0 != leader }) {
+        try await $0.measureWatch(atMember: follower, of: site, &own)
       }
-    default: try await self.measureStoreRecovery(site, leader, &own)
-    }
-    if phase != .catchup {
-      let seconds = (ContinuousClock.now - before.time) / .seconds(1)
-      let cores = (ProcessorTime.of(site.members.pids) - before.processor) / seconds
-      own.add("\(phase).members", cores, "cores")
-    }
-  }
-
-  /// Measures how a member that has lost its store gets it from the others. Meanwhile, the others serve one client,
-  /// which writes small files one after the other, each durably.
-  private func measureStoreRecovery(_ site: BlocktreeCluster, _ leader: Int, _ figures: inout Figures) async throws {
-    let member = site.members.indices.first { $0 != leader } ?? leader
-    try await site.withFileLoads(leader, self.scale) { files in
-      let path = "\(files.directory)/kept"
-      let byteCount = try await files.writeLargeFile(to: path)
-      try await site.members.kill(member)
-      try site.removeStore(of: member)
-      let donors = site.members.pids.map { ProcessMemory(pid: $0) }
-      for donor in donors { donor.resetPeak() }
-      let start = ContinuousClock.now
-      let serving = try await withThrowingTaskGroup(of: Double?.self) { group in
-        group.addTask {
-          try await site.restartKilledMember(member)
-          return nil
-        }
-        group.addTask {
-          var count = 0
-          while !Task.isCancelled {
-            do {
-              _ = try await files.client.write(PseudorandomData.bytes(4_096), to: "\(files.directory)/beside", .replace)
-              count += 1
-            } catch {
-              if !Task.isCancelled { throw error }
-            }
-          }
-          return ConcurrentLoad.rate(count, since: start)
-        }
-        // The writer ends when the member has caught up.
-        var rate = 0.0
-        while let ended = try await group.next() {
-          group.cancelAll()
-          if let ended { rate = ended }
-        }
-        return rate
-      }
-      figures.add("catchup", ConcurrentLoad.rate(Int(byteCount), since: start) / 1e6, "MB/s")
-      figures.add("catchup.serving", serving, "files/s")
-      // Any of the other members may have sent the snapshot, so report the highest peak.
-      figures.add("catchup.donors.peak", donors.compactMap(\.peakMegabytes).max() ?? 0, "MB")
-      try await files.client.remove(path)
     }
   }
 }

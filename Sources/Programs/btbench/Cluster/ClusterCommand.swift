@@ -37,7 +37,7 @@ struct ClusterCommand: AsyncParsableCommand {
   @Option(
     name: .customLong("in-flight"),
     help: ArgumentHelp(
-      "The number of operations in flight; may be repeated. Default: 1, 16, 64 and 256.", valueName: "number"))
+      "The number of operations in flight; may be repeated. Default: 1 and 64.", valueName: "number"))
   var inFlightCounts: [Int] = []
 
   @Option(help: ArgumentHelp("The output directory of scripts/install-etcd.", valueName: "dir"))
@@ -66,7 +66,7 @@ struct ClusterCommand: AsyncParsableCommand {
         systems: ClusterSystem.allCases.filter { self.onlySystem == nil || self.onlySystem == $0 },
         memberCount: self.members,
         failoverTrialCount: self.failoverTrialCount ?? (self.common.quick ? 1 : 4),
-        inFlightCounts: self.inFlightCounts.isEmpty ? [1, 16, 64, 256] : self.inFlightCounts,
+        inFlightCounts: self.inFlightCounts.isEmpty ? [1, 64] : self.inFlightCounts,
         loadMilliseconds: self.common.quick ? 300 : 2_000, preparationMilliseconds: self.common.quick ? 400 : 1_500,
         idleTime: .seconds(self.common.quick ? 1 : 10),
         scale: self.common.quick ? .quick : .full,

@@ -31,7 +31,7 @@ struct ClusterLoad: Sendable {
       return OperationSource {
         let commit = try supply.nextCommit(batch)
         return {
-          try SectorLoads.checkCommitResponse(await session.commit(commit.request), isAnswerTo: commit.request)
+          try SectorChecks.checkCommitResponse(await session.commit(commit.request), isAnswerTo: commit.request)
         }
       }
     }
@@ -54,8 +54,8 @@ struct ClusterLoad: Sendable {
       return OperationSource {
         let sector = sectors[Int.random(in: sectors.indices)]
         return {
-          try SectorLoads.checkSector(
-            await session.readSectors(SectorLoads.readRequest(sector)).blocks, are: sector)
+          try SectorChecks.checkSector(
+            await session.readSectors(SectorChecks.readRequest(sector)).blocks, are: sector)
         }
       }
     }

@@ -13,18 +13,14 @@ enum WriteGap {
   /// Writes again and again. Measures the longest time between two successful writes, or between the last one and the
   /// end.
   ///
-  /// - Parameters:
-  ///   - lastSuccess: the time of an earlier successful write. Without it, the time before the first success does not
-  ///     count.
-  ///   - prepare: returns the next write. The time for its preparation is not part of its latency.
+  /// - Parameter prepare: returns the next write. The time for its preparation is not part of its latency.
   static func measure(
-    for duration: Duration, lastSuccess: ContinuousClock.Instant? = nil,
-    _ prepare: () throws -> () async throws -> Void
+    for duration: Duration, _ prepare: () throws -> () async throws -> Void
   ) async throws -> LoadResult {
     var latencies = LatencyHistogram()
     var failures = 0
     var gap = Duration.zero
-    var last = lastSuccess
+    var last: ContinuousClock.Instant?
     let start = ContinuousClock.now
     while ContinuousClock.now - start < duration {
       let write = try prepare()

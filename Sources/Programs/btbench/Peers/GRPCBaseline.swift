@@ -15,8 +15,7 @@ struct GRPCBaseline: Sendable {
   static func figureName(inFlight: Int) -> String { "grpc-go.\(inFlight)" }
   static let smallFigureName = "grpc-go.small.\(GoGRPCClientLoads.smallCallsInFlight)"
 
-  /// - Parameter suffix: added to the figures' names.
-  func measure(suffix: String = "", _ figures: inout Figures) async throws {
+  func measure(_ figures: inout Figures) async throws {
     let files = NetworkBaselineFiles(programDirectory: self.programDirectory, scratchDirectory: self.directory)
     let program = try files.requireProgram("grpcload", from: "scripts/install-grpc")
     defer { files.remove() }
@@ -28,14 +27,14 @@ struct GRPCBaseline: Sendable {
     let server = try await files.startServer(program, arguments + ["-operation", "serve"])
     defer { server.signal(SIGKILL) }
     let load = LoadGeneratorProgram(executable: program, arguments: arguments, log: files.log)
-    for inFlight in SectorLoads.callsInFlight {
+    for inFlight in GoGRPCClientLoads.readsInFlight {
       figures.add(
-        Self.figureName(inFlight: inFlight) + suffix,
+        Self.figureName(inFlight: inFlight),
         try await load.measureRate("call", inFlight: inFlight, self.scale),
         "reads/s")
     }
     figures.add(
-      Self.smallFigureName + suffix,
+      Self.smallFigureName,
       try await load.measureRate("small", inFlight: GoGRPCClientLoads.smallCallsInFlight, self.scale),
       "calls/s")
   }

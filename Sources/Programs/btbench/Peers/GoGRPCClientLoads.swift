@@ -12,22 +12,21 @@ struct GoGRPCClientLoads: Sendable {
   /// The path of the log without its suffix `.log`.
   let logPathPrefix: String
 
-  static let readFigures = SectorLoads.callsInFlight.map { (inFlight: $0, name: "go.read.\($0)") }
+  static let readsInFlight: [Int] = [1, 64]
+  static let readFigures = Self.readsInFlight.map { (inFlight: $0, name: "go.read.\($0)") }
   /// The number of small calls in flight.
   static let smallCallsInFlight = 64
 
-  /// - Parameters:
-  ///   - file: a file of 4 KiB.
-  ///   - suffix: added to the figures' names.
-  func measureSmallCalls(file: String, suffix: String = "", _ figures: inout Figures) async throws {
+  /// - Parameter file: a file of 4 KiB.
+  func measureSmallCalls(file: String, _ figures: inout Figures) async throws {
     let load = try self.makeLoadGenerator(["-path", file])
     let inFlight = Self.smallCallsInFlight
     for operation in ["health", "stat"] {
       let rate = try await load.measureRate(operation, inFlight: inFlight, self.scale)
-      figures.add("go.\(operation).\(inFlight)\(suffix)", rate, "calls/s")
+      figures.add("go.\(operation).\(inFlight)", rate, "calls/s")
     }
     for (inFlight, name) in Self.readFigures {
-      figures.add(name + suffix, try await load.measureRate("read", inFlight: inFlight, self.scale), "reads/s")
+      figures.add(name, try await load.measureRate("read", inFlight: inFlight, self.scale), "reads/s")
     }
   }
 

@@ -32,18 +32,16 @@ struct ReferenceMessagingSystems: Sendable {
   }
 
   /// Measures each system once for each figure. After a failure, the system is restarted for the next measurement.
-  ///
-  /// - Parameter suffix: added to the figures' names.
-  mutating func measure(_ suffix: String, _ scale: Scale, _ record: inout RunResults) async throws {
+  mutating func measure(_ scale: Scale, _ record: inout RunResults) async throws {
     for name in Name.allCases {
-      let isWell = try await record.attempt("round \(record.figures.currentRound), \(name)\(suffix)") { record in
+      let isWell = try await record.attempt("round \(record.figures.currentRound), \(name)") { record in
         let peer = try await self.startedSystem(name)
         for inFlight in [1, 64] {
           let rate = try await peer.loadGenerator.measureRate("ask", inFlight: inFlight, scale)
-          record.figures.add("\(name).ask.\(inFlight)\(suffix)", rate, "asks/s")
+          record.figures.add("\(name).ask.\(inFlight)", rate, "asks/s")
         }
         record.figures.add(
-          "\(name).tell\(suffix)", try await peer.loadGenerator.measureRate("tell", inFlight: 1, scale), "tells/s")
+          "\(name).tell", try await peer.loadGenerator.measureRate("tell", inFlight: 1, scale), "tells/s")
       }
       if !isWell { self.running.removeValue(forKey: name)?.stop() }
     }

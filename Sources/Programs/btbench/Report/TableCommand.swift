@@ -32,10 +32,9 @@ struct TableCommand: ParsableCommand {
 struct BenchResults: Decodable, Sendable {
   var machine: Machine?
   var rounds: Int?
-  /// Blocktree's figures beside those of other systems. Nil if the file has no such list, like those of
-  /// `btbench routes`.
+  /// Blocktree's figures beside those of other systems. Nil if the file has no such list.
   var rows: [SystemComparisonRow]?
-  /// The measurements that failed. Nil if the file has no such list, like those of `btbench routes`.
+  /// The measurements that failed. Nil if the file has no such list.
   var failures: [String]?
 }
 

@@ -8,7 +8,7 @@ struct MessageLoads: Sendable {
   let client: Client
   let scope: String
   let scale: Scale
-  /// The ids of the processes that receive, answer and relay the messages.
+  /// The ids of the processes that receive and answer the messages.
   let pids: [Int32]
 
   private var processorTime: Double { ProcessorTime.ofThisProcess + ProcessorTime.of(self.pids) }
@@ -17,8 +17,7 @@ struct MessageLoads: Sendable {
   /// The number of messages between two checks of the time.
   private static let messagesPerTimeCheck = 64
 
-  /// - Parameter name: added to the figures' names.
-  func measure(_ name: String, _ figures: inout Figures) async throws {
+  func measure(_ figures: inout Figures) async throws {
     let (client, scope, scale) = (self.client, self.scope, self.scale)
     try await client.withMessageSession { session in
       for inFlight in [1, 64] {
@@ -30,8 +29,8 @@ struct MessageLoads: Sendable {
             return true
           }
         }
-        figures.add("message.ask.\(inFlight).\(name)", rate, "asks/s")
-        self.add("ask.\(inFlight).\(name)", since: before, rate * ((.now - begin) / .seconds(1)), &figures)
+        figures.add("message.ask.\(inFlight)", rate, "asks/s")
+        self.add("ask.\(inFlight)", since: before, rate * ((.now - begin) / .seconds(1)), &figures)
       }
       let before = try await Self.receivedCount(session, scope)
       let (busy, begin) = (self.processorTime, ContinuousClock.now)
@@ -45,8 +44,8 @@ struct MessageLoads: Sendable {
       }
       // The answer comes after nearly all accepted messages were handled.
       let after = try await Self.receivedCount(session, scope)
-      figures.add("message.tell.\(name)", ConcurrentLoad.rate(after - before, since: begin), "tells/s")
-      self.add("tell.\(name)", since: busy, Double(after - before), &figures)
+      figures.add("message.tell", ConcurrentLoad.rate(after - before, since: begin), "tells/s")
+      self.add("tell", since: busy, Double(after - before), &figures)
     }
   }
 

@@ -5,7 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 internal import Synchronization
 
-/// `btbench message-echo`: answers the messages of `btbench relay`.
+/// `btbench message-echo`: answers the messages of `btbench messages`.
 struct MessageEchoCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "message-echo", abstract: "Hosts two services: one echoes messages, and one counts them.",
@@ -17,13 +17,10 @@ struct MessageEchoCommand: AsyncParsableCommand {
   static let countService = "count"
 
   @Option var profile: String
-  /// Separated by commas.
-  @Option var addresses: String
   @Option var scope: String
 
   func run() async throws {
     let profile = try Profile(contentsOf: self.profile)
-      .starting(from: self.addresses.split(separator: ",").map(String.init))
     let told = Atomic<UInt64>(0)
     try await withClient(profile) { client in
       try await client.onEventLoop {
