@@ -7,20 +7,20 @@ SHELL := /bin/bash
 # Debian packages for builds, and further ones for tests and benchmarks.
 BUILD_PACKAGES := libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
 SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils libstdc++-12-dev
-# sshd is only unpacked, so the library that it needs is listed here.
-SSHFS_PACKAGES := libwrap0 openssh-client sshfs
 TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ gcc git golang-go golang-google-grpc-dev \
 	golang-goprotobuf-dev groff-base iproute2 libgrpc++-dev libnghttp2-dev libprotobuf-c-dev libpython3.11-testsuite libssl-dev litmus mount nftables nghttp2-client openssl protobuf-c-compiler \
-	protobuf-compiler protobuf-compiler-grpc python3 python3-venv rclone rsync sqlite3 zsh $(SSHFS_PACKAGES)
+	protobuf-compiler protobuf-compiler-grpc python3 python3-venv rclone rsync sqlite3 zsh
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
 LINT_PACKAGES := git protobuf-compiler python3 python3-venv
 PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap systemd-container
-BENCH_PACKAGES := curl fio golang-go golang-google-grpc-dev openssl
-CLUSTER_BENCH_PACKAGES := curl golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
-MOUNT_BENCH_PACKAGES := fuse3 git $(SSHFS_PACKAGES)
+BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
+CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
+# sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
+EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client protobuf-compiler python3 python3-venv rclone sshfs
+UPKEEP_BENCH_PACKAGES := iproute2 python3 util-linux-extra
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
 FORMATTED := Package.swift Sources Tests
@@ -55,7 +55,6 @@ test-tools:
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program prometheus promtool
-	@scripts/install-program openssh-server sshd
 	@scripts/install-conda grpcurl
 
 .PHONY: test
@@ -125,7 +124,26 @@ test-library: ## Has another package use our libraries, by git, and call a proce
 	scripts/test-library .build/release/btnode
 
 .PHONY: bench
-bench: ## Builds for release, and measures one process beside grpc-go, nginx and the machine itself.
+bench: bench-everyday bench-calls ## Measures everyday work, then single calls.
+
+.PHONY: bench-everyday
+bench-everyday: ## Builds for release, and measures everyday work beside Garage, sshfs and FORMER='NAME=DIR ...'.
+	@scripts/install-packages $(SHIPPED_PACKAGES) $(EVERYDAY_BENCH_PACKAGES)
+	@scripts/install-python
+	@scripts/install-program openssh-server sshd
+	-@scripts/install-conda garage
+	$(build-shipped) btnode btrpc
+	PATH="$(CURDIR)/.build/conda/garage/bin:$(CURDIR)/.build/openssh-server/usr/sbin:$$PATH" \
+		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.everyday --former $(FORMER) $(BENCH_OPTIONS)
+
+.PHONY: bench-upkeep
+bench-upkeep: ## Builds for release, and measures starts, backups, first copies and catching up, at two sizes.
+	@scripts/install-packages $(SHIPPED_PACKAGES) $(UPKEEP_BENCH_PACKAGES)
+	$(build-shipped) btnode btrpc
+	python3 -B -m scripts.benchmarks.upkeep $(BENCH_OPTIONS)
+
+.PHONY: bench-calls
+bench-calls: ## Builds for release, and measures one process beside grpc-go and nginx.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(BENCH_PACKAGES)
 	@scripts/install-program nginx nginx
 	@scripts/install-grpc
@@ -133,34 +151,18 @@ bench: ## Builds for release, and measures one process beside grpc-go, nginx and
 	PATH=$(CURDIR)/.build/nginx/usr/sbin:$$PATH $(SHIPPED)/btbench --json .build/bench.json $(BENCH_OPTIONS)
 
 .PHONY: bench-cluster
-bench-cluster: ## Builds for release, and measures a cluster of three processes beside etcd and nginx.
+bench-cluster: ## Builds for release, and measures a cluster of three processes beside etcd.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(CLUSTER_BENCH_PACKAGES)
 	@scripts/install-etcd
-	@scripts/install-program nginx nginx
 	$(build-shipped) btbench btnode btrpc
-	PATH=$(CURDIR)/.build/nginx/usr/sbin:$$PATH $(SHIPPED)/btbench cluster --json .build/bench-cluster.json $(BENCH_OPTIONS)
-
-.PHONY: bench-routes
-bench-routes: ## Builds for release, and measures routes, and reads of what other clusters serve and store.
-	@scripts/install-packages $(SHIPPED_PACKAGES)
-	$(build-shipped) btbench btnode btrpc
-	$(SHIPPED)/btbench routes --json .build/bench-routes.json
-	$(SHIPPED)/btbench reads --json .build/bench-reads.json $(BENCH_OPTIONS)
+	$(SHIPPED)/btbench cluster --json .build/bench-cluster.json $(BENCH_OPTIONS)
 
 .PHONY: bench-messages
-bench-messages: ## Builds for release, and measures messages, beside NATS and Erlang, and reads over a relay.
+bench-messages: ## Builds for release, and measures messages, beside NATS and Erlang.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(MESSAGE_BENCH_PACKAGES)
 	@scripts/install-peers
 	$(build-shipped) btbench btnode btrpc
-	status=0; $(SHIPPED)/btbench messages --local --json .build/bench-messages.json || status=1; \
-		$(SHIPPED)/btbench relay --json .build/bench-relay.json $(BENCH_OPTIONS) || status=1; exit $$status
-
-.PHONY: bench-mount
-bench-mount: ## Builds for release, and measures a mounted directory beside sshfs and a folder of the disk.
-	@scripts/install-packages $(SHIPPED_PACKAGES) $(MOUNT_BENCH_PACKAGES)
-	@scripts/install-program openssh-server sshd
-	$(build-shipped) btbench btnode btrpc
-	$(SHIPPED)/btbench mount --json .build/bench-mount.json $(BENCH_OPTIONS)
+	$(SHIPPED)/btbench messages --json .build/bench-messages.json $(BENCH_OPTIONS)
 
 .PHONY: bench-directories
 bench-directories: ## Builds for release, and measures a directory of a million names beside one of a thousand.
@@ -168,21 +170,9 @@ bench-directories: ## Builds for release, and measures a directory of a million 
 	$(build-shipped) btbench btnode btrpc
 	$(SHIPPED)/btbench directories --json .build/bench-directories.json $(BENCH_OPTIONS)
 
-.PHONY: bench-leases
-bench-leases: ## Builds for release, and measures failover while 1,000 clients hold leases, and without leases.
-	@scripts/install-packages $(SHIPPED_PACKAGES)
-	$(build-shipped) btbench btnode btrpc
-	$(SHIPPED)/btbench leases --json .build/bench-leases.json $(BENCH_OPTIONS)
-
-.PHONY: bench-safeguards
-bench-safeguards: ## Builds for release, and measures former versions, limits on space, and one file out of a backup.
-	@scripts/install-packages $(SHIPPED_PACKAGES)
-	$(build-shipped) btbench btnode btrpc
-	$(SHIPPED)/btbench safeguards --json .build/bench-safeguards.json $(BENCH_OPTIONS)
-
 .PHONY: bench-table
-bench-table: ## Joins what bench-cluster, bench-messages and bench have measured into one table, in Markdown.
-	@$(SHIPPED)/btbench table $(wildcard .build/bench-cluster.json .build/bench-relay.json .build/bench.json)
+bench-table: ## Joins what bench-cluster, bench-messages and bench-calls have measured into one table, in Markdown.
+	@$(SHIPPED)/btbench table $(wildcard .build/bench-cluster.json .build/bench-messages.json .build/bench.json)
 
 # The number of simulated worlds, and the seed of the first one.
 simulate-raft: SEEDS ?= 500

@@ -174,8 +174,8 @@ package.targets += folder(
     program(
       "btbench",
       [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "DiscoverySimulation", "Inodes", "Node", "Routes", "Signals",
-        "Transport", "Trust", .argumentParser, .grpcCore, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "Inodes", "Node", "Signals", "Transport", "Trust", .argumentParser,
+        .grpcCore, .nioCore, .nioPosix, .protobuf,
       ],
       settings: directing),
     program(
@@ -354,7 +354,7 @@ package.targets += folder(
   [
     // Simulates a domain of real processes in virtual time, on the simulated system.
     .systemLibrary(name: "CSimulatedSystem"),
-    // Simulates a domain of many processes in virtual time, for tests of discovery and for the benchmark.
+    // Simulates a domain of many processes in virtual time, for tests of discovery.
     module("DiscoverySimulation", ["Routes", "Trust"]),
     tests("DiscoverySimulationTests", ["DiscoverySimulation", "Routes", "TestSupport"]),
     module(

@@ -51,30 +51,7 @@ package struct SimulationReport: Hashable, Sendable {
   package var busiestRequestCount = 0
 
   package var rootRequestsPerSecond: Double { Double(self.rootRequestCount) / self.seconds }
-  package var requestsPerSecond: Double { Double(self.requestCount) / self.seconds }
   package var askedCount: Int { self.roundTrips.reduce(0, +) }
-
-  package var meanRoundTrips: Double {
-    let sum = self.roundTrips.enumerated().reduce(0) { $0 + $1.offset * $1.element }
-    return self.askedCount == 0 ? 0 : Double(sum) / Double(self.askedCount)
-  }
-
-  /// Share of lookups answered without a message, not counting those that the process's own cluster answered.
-  package var hitRate: Double {
-    let others = self.findCount - self.ownClusterCount
-    return others == 0 ? 0 : Double(self.rememberedCount + self.coalescedCount) / Double(others)
-  }
-
-  /// Share of lookups whose first request reached the right cluster, because the route was cached. Does not count
-  /// those that the process's own cluster answered.
-  package var directRate: Double {
-    let others = self.findCount - self.ownClusterCount
-    return others == 0 ? 0 : Double(self.roundTrips[1]) / Double(others)
-  }
-
-  package var meanRedirects: Double {
-    self.askedCount == 0 ? 0 : Double(self.redirectCount) / Double(self.askedCount)
-  }
 
   /// Requests per second to the root cluster about directories of other clusters.
   package var rootPassingPerSecond: Double { Double(self.rootRequestCount - self.rootOwnCount) / self.seconds }

@@ -5,8 +5,7 @@ import Routes
 import TestSupport
 import Testing
 
-/// Compares counters only, which follow from the seed; no time is measured. `btbench routes` runs larger domains for
-/// longer.
+/// Compares counters only, which follow from the seed; no time is measured.
 @Suite("Simulated domains")
 struct DomainTests {
   private func run(_ shape: DomainShape, seed: UInt64, _ change: (inout Behaviour) -> Void) async -> SimulationReport {

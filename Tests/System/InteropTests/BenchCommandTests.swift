@@ -60,6 +60,26 @@ struct BenchCommandTests {
     try scratch.expectNothingLeft()
   }
 
+  @Test(
+    "the benchmarks of everyday work and upkeep print their tables, and leave nothing behind", .soak,
+    .enabled("It needs namespaces.") {
+      try await Program.run("unshare", ["--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "true"]).status
+        == 0
+    },
+    arguments: [
+      ("everyday --only local wait --jobs trees large --peers --files 20 --mib 16", "| get -r, files/s |"),
+      ("upkeep --only start backup catch-up --sizes 4:100 --missed 1", "| catch-up: sent, MiB |"),
+    ])
+  func scripts(command: String, row: String) async throws {
+    let scratch = try Scratch()
+    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let python: [String] = ["-C", Installed.page("scripts").path(), Installed.python, "-B", "-m"]
+    let options: [String] = ["--rounds", "1", "--programs", programs, "--dir", scratch.path]
+    let end = try await Program.succeed("env", python + "benchmarks.\(command)".components(separatedBy: " ") + options)
+    #expect(end.output.contains(row), "\(end)")
+    try scratch.expectNothingLeft()
+  }
+
   @Test("'btbench table' joins the reports of several benchmarks into one table, with all failures")
   func table() async throws {
     let results = try Scratch()

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The costs of everyday work in a cluster of three: log entries, syncs, memory, and the waits of other writers."""
+
+import statistics
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from .cluster import Cluster
+from .files import MIB, make_tree
+from .jobs import unpack
+from .programs import Argument, run
+from .report import Column
+from .systems import mounted
+from .writer import write_until
+
+SYNC_EVENTS: str = ",".join(f"syscalls:sys_enter_{call}" for call in ("fsync", "fdatasync", "syncfs"))
+WRITERS_PER_MEMBER: int = 4
+UPLOADS: int = 8
+
+
+@dataclass
+class Costs:
+    cluster: Cluster
+    column: Column
+    files: int
+    large: Path
+    duration: int
+
+    def entries(self) -> None:
+        tree = make_tree(self.cluster.top / "tree", self.files)
+        before = self._log_index()
+        self.cluster.btrpc("put", "-r", tree, "/tree")
+        between = self._log_index()
+        self.column.add(f"put -r of {self.files:,} files: log entries", between - before)
+        count, _ = unpack(lambda: mounted(self.cluster, defers=True), self.files, self.duration)
+        self.column.add("tar x, deferring mount: log entries for each file", (self._log_index() - between) / count)
+
+    def syncs(self) -> None:
+        command: list[Argument] = [*self.cluster.command, "put", self.large, "/synced"]
+        outputs = {member: member.log.with_suffix(".syncs") for member in self.cluster.members}
+        for member, output in outputs.items():
+            command = ["perf", "stat", "-x,", "-e", SYNC_EVENTS, "-o", output, "-p", str(member.pid), "--", *command]
+        run(*command)
+        # Fails if the upload has failed: perf does not pass on that status.
+        self.cluster.btrpc("stat", "/synced")
+        most = max(
+            sum(int(line.split(",")[0]) for line in output.read_text().splitlines() if "syscalls:" in line)
+            for output in outputs.values()
+        )
+        self.column.add("syncs at one member for each GiB", most * 1024 * MIB / self.large.stat().st_size)
+
+    def turns(self) -> None:
+        self.cluster.btrpc("mkdir", "/busy")
+        leader = self.cluster.leader()
+        follower = next(member for member in self.cluster.members if member is not leader)
+        is_over = _timer(self.duration)
+        members = [leader, follower] * WRITERS_PER_MEMBER
+        with ThreadPoolExecutor(len(members)) as pool:
+            writers = list(pool.map(lambda member: write_until(is_over, self.cluster, member, "/busy"), members))
+        at_leader, at_follower = (sum(len(each.milliseconds) for each in writers[side::2]) for side in (0, 1))
+        self.column.add("one directory: errors", sum(each.errors for each in writers))
+        self.column.add("one directory: writes/s at the leader", at_leader / self.duration)
+        self.column.add("one directory: follower beside leader", at_follower / at_leader)
+
+    def wait(self) -> None:
+        self.cluster.btrpc("mkdir", "/small")
+        leader = self.cluster.leader()
+        alone = write_until(_timer(1), self.cluster, leader, "/small")
+        with ThreadPoolExecutor() as pool:
+            upload = pool.submit(self.cluster.btrpc, "put", self.large, "/beside")
+            beside = write_until(upload.done, self.cluster, leader, "/small")
+            upload.result()
+        self.column.add("small write: errors", alone.errors + beside.errors)
+        self.column.add("small write alone: median, ms", statistics.median(alone.milliseconds))
+        self.column.add("small write beside an upload: median, ms", statistics.median(beside.milliseconds))
+        self.column.add("small write beside an upload: longest, ms", max(beside.milliseconds))
+
+    def memory(self) -> None:
+        for member in self.cluster.members:
+            member.reset_peak()
+        with ThreadPoolExecutor(UPLOADS) as pool:
+            list(pool.map(lambda index: self.cluster.btrpc("put", self.large, f"/upload{index}"), range(UPLOADS)))
+        peak = max(member.peak_mib() for member in self.cluster.members)
+        self.column.add(f"memory of a member in {UPLOADS} uploads, MiB", peak)
+
+    def _log_index(self) -> int:
+        return int(self.cluster.status()["commitIndex"])
+
+
+def _timer(duration: float) -> Callable[[], bool]:
+    end = time.monotonic() + duration
+    return lambda: time.monotonic() >= end

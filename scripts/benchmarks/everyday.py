@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Measures everyday work on a cluster of three, beside Garage, sshfs and former releases."""
+
+import argparse
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from . import jobs
+from .cluster import Cluster
+from .costs import Costs
+from .files import make_large
+from .garage import garage
+from .network import LOOPBACK, Network, delayed
+from .report import Report
+from .sshfs import sshfs
+from .systems import System, blocktree
+from .workspace import common_options, home, isolate, positive, scratch
+
+
+@dataclass
+class Contestant:
+    name: str
+    start: Callable[[Path, Network], AbstractContextManager[System]]
+    # The share of --files in its tree, without and with delay. A slow system gets fewer files, to end in seconds.
+    share: float = 1
+    delayed_share: float = 1 / 3
+
+
+PEERS: dict[str, Contestant] = {
+    "garage": Contestant("Garage", garage, share=1 / 5, delayed_share=1 / 10),
+    "sshfs": Contestant("sshfs", sshfs, share=1 / 2, delayed_share=1 / 150),
+}
+JOBS: list[str] = ["trees", "large", "tar"]
+COSTS: dict[str, Callable[[Costs], None]] = {
+    part.__name__: part for part in (Costs.entries, Costs.syncs, Costs.turns, Costs.wait, Costs.memory)
+}
+
+
+def release(text: str) -> tuple[str, Path]:
+    name, _, folder = text.rpartition("=")
+    return name or folder, Path(folder)
+
+
+def parse_options() -> argparse.Namespace:
+    parser = common_options(__doc__, ["local", "delayed", *COSTS])
+    add = parser.add_argument
+    add("--jobs", nargs="+", choices=JOBS, default=JOBS, help="the jobs of the parts 'local' and 'delayed'")
+    add("--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases")
+    add("--peers", nargs="*", choices=list(PEERS), default=list(PEERS), help="the other systems")
+    add("--rounds", type=positive, default=3, help="how often the jobs run")
+    add("--files", type=positive, default=3000, help="files of 4 KiB in a tree")
+    add("--mib", type=positive, default=256, help="the size of a large file; a quarter of it with delay")
+    add("--seconds", type=positive, default=3, help="how long tar is fed, and writers compete")
+    add("--delay", type=positive, default=20, help="milliseconds on every link, in each direction")
+    return parser.parse_args()
+
+
+def compare(options: argparse.Namespace, work: Path, network: Network, table: str, report: Report) -> None:
+    is_local = network == LOOPBACK
+    large = make_large(work / "large", options.mib if is_local else max(1, options.mib // 4))
+    releases = [("Blocktree", options.programs), *options.former]
+    contestants = [Contestant(name, partial(blocktree, programs)) for name, programs in releases]
+    contestants += [PEERS[name] for name in options.peers]
+    for _ in range(options.rounds):
+        for contestant in contestants:
+            column = report.column(table, contestant.name)
+            share = contestant.share if is_local else contestant.delayed_share
+            with column.attempt("servers"), scratch(work) as top, contestant.start(top, network) as system:
+                if "trees" in options.jobs:
+                    with column.attempt("trees"):
+                        jobs.trees(system, top, max(1, round(options.files * share)), column)
+                if "large" in options.jobs:
+                    with column.attempt("large"):
+                        jobs.large_file(system, large, column)
+                if "tar" in options.jobs:
+                    for kind, mount in system.mounts.items():
+                        with column.attempt(f"tar, {kind}"):
+                            count, duration = jobs.unpack(mount, options.files, options.seconds)
+                            column.add(f"tar x, {kind} mount, files/s", count / duration)
+        contestants.reverse()
+
+
+def count_costs(options: argparse.Namespace, work: Path, report: Report) -> None:
+    large = make_large(work / "large", options.mib)
+    for name, programs in [("Blocktree", options.programs), *options.former]:
+        column = report.column("costs", name)
+        with column.attempt("servers"), scratch(work) as top, Cluster(programs, top) as cluster:
+            cluster.grow(3)
+            for part, measure in COSTS.items():
+                if part in options.only:
+                    with column.attempt(part):
+                        measure(Costs(cluster, column, options.files, large, options.seconds))
+
+
+def main() -> None:
+    options = parse_options()
+    isolate()
+    with Report() as report, home(options.dir) as work:
+        if "local" in options.only:
+            compare(options, work, LOOPBACK, "no delay", report)
+        if "delayed" in options.only:
+            table = f"{options.delay} ms of delay"
+            with report.column(table, "Blocktree").attempt("network"), delayed(options.delay) as network:
+                compare(options, work, network, table, report)
+        if COSTS.keys() & options.only:
+            count_costs(options, work, report)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Prints figures as they come, and their medians as Markdown at the end."""
+
+import statistics
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+
+def number(value: float) -> str:
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def cell(values: list[float]) -> str:
+    if not values:
+        return ""
+    spread = f" ({number(min(values))} to {number(max(values))})" if len(set(values)) > 1 else ""
+    return number(statistics.median(values)) + spread
+
+
+@dataclass
+class Column:
+    """The figures of one system, or of one size."""
+
+    title: str
+    rows: dict[str, list[float]] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+
+    def add(self, row: str, value: float) -> None:
+        self.rows.setdefault(row, []).append(value)
+        self._announce(f"{row}: {number(value)}")
+
+    @contextmanager
+    def attempt(self, part: str) -> Iterator[None]:
+        """Records an error of the block, so that the other parts go on."""
+        try:
+            yield
+        except Exception as error:
+            self.failures.append(f"{part}: {' '.join(str(error).split()) or repr(error)}")
+            self._announce(f"FAILED: {self.failures[-1]}")
+
+    def _announce(self, text: str) -> None:
+        print(f"{time.strftime('%X')} {self.title}: {text}", file=sys.stderr, flush=True)
+
+
+class Report:
+    """When its block ends, prints the tables, also after Ctrl-C. Exits with status 1 if a part has failed."""
+
+    def __init__(self) -> None:
+        self._tables: dict[str, dict[str, Column]] = {}
+
+    def column(self, table: str, name: str) -> Column:
+        return self._tables.setdefault(table, {}).setdefault(name, Column(f"{table}, {name}"))
+
+    def __enter__(self) -> "Report":
+        return self
+
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        failures: list[str] = []
+        for title, table in self._tables.items():
+            columns = table.values()
+            print(f"\n| {title} | {' | '.join(table)} |\n|{' --- |' * (len(table) + 1)}")
+            for row in dict.fromkeys(row for column in columns for row in column.rows):
+                print(f"| {row} | {' | '.join(cell(column.rows.get(row, [])) for column in columns)} |")
+            failures += [f"{column.title}, {failure}" for column in columns for failure in column.failures]
+        for failure in failures:
+            print(f"\nNot measured: {failure}")
+        if error is KeyboardInterrupt or (failures and error is None):
+            sys.exit(1)
