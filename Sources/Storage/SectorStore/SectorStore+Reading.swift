@@ -103,6 +103,11 @@ extension SectorStore {
     return try self.live.operationStatus(session, sequence: sequence)
   }
 
+  /// Whether an operation is known to be new without reading the disk.
+  package func isOperationKnownToBeNew(_ session: SessionID, sequence: UInt64) -> Bool {
+    self.live.state.withLock { $0.operationStatusInMemory(session, sequence: sequence) } == .new
+  }
+
   /// An open session; nil if it does not exist.
   package func session(_ session: SessionID) throws(StoreError) -> SessionHeader? {
     try self.live.throwIfFailed()

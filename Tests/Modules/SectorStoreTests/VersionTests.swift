@@ -249,6 +249,7 @@ struct StoreSessionTests {
     _ = try await store.commit(self.apply(session, 3, [33]))
     try await store.checkpoint()
     _ = try await store.commit(self.apply(session, 1_027, [27]))
+    #expect([3, 5, 6, 1_027].filter { store.isOperationKnownToBeNew(session, sequence: $0) } == [6])
     for round in 0..<3 {
       #expect(try store.operationStatus(session, sequence: 3) == .tooOld)
       #expect(try store.operationStatus(session, sequence: 4) == .new)

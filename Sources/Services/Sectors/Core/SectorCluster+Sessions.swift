@@ -108,8 +108,8 @@ extension SectorCluster {
     guard let header, owner.map({ $0.bytes == header.owner }) ?? true else {
       throw self.log.error(.unknownSession(session))
     }
-    // An operation above the highest number is new. Only the others need the disk.
-    if operation.sequence > header.highestSequence { return nil }
+    // Concurrent operations overtake each other all the time. That must not cost a switch to another thread.
+    if self.store.isOperationKnownToBeNew(session, sequence: operation.sequence) { return nil }
     let status = try await self.log.readFromDisk { store throws(StoreError) in
       try store.operationStatus(session, sequence: operation.sequence)
     }

@@ -14,6 +14,8 @@ struct AppliedState: Sendable {
   private var recordCache: ApproximateLRUCache<UInt64, StoredRecord>
   private var blockGroupCache: ApproximateLRUCache<BlockGroupKey, BlockGroup>
   private(set) var sessions: SessionHeaderTable
+  /// For sessions with results in the active layer: lower layers and the index have no result with a higher number.
+  private var highestSequenceBelow: [SessionID: UInt64] = [:]
   /// The last sessions that this store has lost: at least 65,536 of them. Other replicas may remember others, so this
   /// must not influence how entries are applied.
   private var lostSessions = ApproximateLRUCache<SessionID, Void>(bytesMax: 2 * 65_536 * Self.lostSessionByteCount)
@@ -224,6 +226,7 @@ struct AppliedState: Sendable {
     if sequence > header.highestSequence { return .new }
     if header.highestSequence - sequence >= StoreConfiguration.resultsPerSessionMax { return .tooOld }
     if let result = self.active.results[session]?[sequence] { return .applied(result: result) }
+    if let highest = self.highestSequenceBelow[session], sequence > highest { return .new }
     // Results in lower layers belong to an earlier session with the same identifier.
     if self.active.evicted.contains(session) { return .new }
     if let result = self.frozen?.results[session]?[sequence] { return .applied(result: result) }
@@ -281,6 +284,9 @@ struct AppliedState: Sendable {
       self.active.sessions[opening.session] = self.sessions[opening.session]
     }
     for operation in body.operations {
+      if self.active.results[operation.session] == nil {
+        self.highestSequenceBelow[operation.session] = self.sessions[operation.session]?.highestSequence
+      }
       self.sessions.apply(operation, at: effects.index)
       self.active.sessions[operation.session] = self.sessions[operation.session]
       self.active.results[operation.session, default: [:]][operation.sequence] = operation.result
@@ -551,6 +557,7 @@ struct AppliedState: Sendable {
     let frozen = self.active
     self.frozen = frozen
     self.active = ChangeLayer()
+    self.highestSequenceBelow = [:]
     self.active.lastIndex = frozen.lastIndex
     self.active.lastTerm = frozen.lastTerm
     self.slotsFreedByRunningCheckpoint = self.slotsFreedByNextCheckpoint
