@@ -51,7 +51,6 @@ package struct SimulationReport: Hashable, Sendable {
   package var busiestRequestCount = 0
 
   package var rootRequestsPerSecond: Double { Double(self.rootRequestCount) / self.seconds }
-  package var askedCount: Int { self.roundTrips.reduce(0, +) }
 
   /// Requests per second to the root cluster about directories of other clusters.
   package var rootPassingPerSecond: Double { Double(self.rootRequestCount - self.rootOwnCount) / self.seconds }
