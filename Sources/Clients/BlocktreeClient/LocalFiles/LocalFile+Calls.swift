@@ -153,7 +153,11 @@ package enum LocalFile {
   ///
   /// - Parameter offset: where to read; nil to read and advance the descriptor's own position.
   package static func read(_ descriptor: Int32, count: Int, at offset: Int64? = nil) throws -> Data {
-    var data = Data(count: count)
+    // Zeroing the buffer would take as long as filling it.
+    guard let memory = malloc(max(count, 1)) else {
+      throw BlocktreeError.localFile(self.displayName(descriptor), ENOMEM)
+    }
+    var data = Data(bytesNoCopy: memory, count: count, deallocator: .free)
     var got = -1
     while got < 0 {
       got = data.withUnsafeMutableBytes { buffer in
