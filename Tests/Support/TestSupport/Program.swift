@@ -68,6 +68,7 @@ package final class Program: Sendable {
     self.scratch = try Scratch()
     self.log = log ?? "\(self.scratch.path)/errors"
     var variables = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("BLOCKTREE_") }
+    if name == "btnode" { variables["BLOCKTREE_THREADS"] = ProcessInfo.processInfo.environment["BLOCKTREE_THREADS"] }
     variables.merge(environment) { _, new in new }
     variables[Self.mark] = self.scratch.path
     (self.id, self.input) = try Self.spawn(

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import Inodes
+import Sectors
+import TestClusters
+import TestDomains
+import TestSupport
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("Large writes", .timeLimit(.minutes(5)))
+struct LargeWriteTests {
+  /// The period is a prime, so that misplaced sectors show.
+  private static func bytes(_ count: Int) -> [UInt8] {
+    var bytes: [UInt8] = makeBytes(4_099) { UInt8(truncatingIfNeeded: $0) }
+    while bytes.count < count { bytes += bytes }
+    return Array(bytes.prefix(count))
+  }
+
+  private static func begin(_ name: String, _ filesystem: Filesystem) async throws -> Upload {
+    try await filesystem.beginUpload(path(name), mode: Mode(truncating: 0o644), mustBeNew: false, filesystem.asOwner)
+  }
+
+  @Test("Uploads share a bounded memory, continue without it, and return it when they stall")
+  func memory() async throws {
+    try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
+      let memory: WriteMemory = filesystem.content.writeMemory
+      let data = Data(Self.bytes(7 << 20))
+      var stalled: Upload = try await Self.begin("/stalled", filesystem)
+      try await stalled.receive(data, zeros: 0)
+      try await eventually { memory.largeCommitCount == 0 }
+
+      var held: [WriteMemory.Reservation] = (1..<40).map { _ in memory.registerUpload() }
+      for _ in 0..<40 { if let more = await memory.reserveLargeCommit(at: nil) { held.append(more) } }
+      #expect(memory.largeCommitCount * SectorLimits.largeCommitByteCountMax <= 32 << 20)
+      var upload: Upload = try await Self.begin("/other", filesystem)
+      try await upload.receive(data, zeros: 0)
+      #expect(40 * (upload.buffer.count + upload.change.blocks.byteCount) <= 32 << 20)
+      _ = try await upload.finish(modified: nil)
+      withExtendedLifetime(held) {}
+      _ = try await stalled.finish(modified: nil)
+      for name in ["/stalled", "/other"] { #expect(try await Data(filesystem.get(name)) == data) }
+    }
+  }
+
+  @Test("A lost answer does not end an upload, and a refused piece fails its successors")
+  func failures() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (filesystem, gate) = (site.rootFilesystem, site.siteGate)
+      let data = Data(Self.bytes(22 << 20))
+      var upload: Upload = try await Self.begin("/site/file", filesystem)
+      // The first large commit arrives after the second, unless the machine is too slow for large commits.
+      gate.interrupt(after: 1) {
+        for _ in 0..<100 where gate.passed < 2 { try? await Task.sleep(for: .milliseconds(10)) }
+      }
+      try await upload.receive(data, zeros: 0)
+      _ = try await upload.finish(modified: nil)
+
+      upload = try await Self.begin("/site/file", filesystem)
+      try await upload.append(Self.bytes(5 << 20))
+      let commits = PieceCommits(upload)
+      let piece = PieceCommits.Piece(change: upload.change, room: RoomRequest(writer: nil, reach: .nothing))
+      let unanswered: InodeRecord? = try await commits.perform(commits.sign([piece], after: upload.stored))
+      #expect(try await commits.store(piece, after: upload.stored).version == unanswered?.version)
+
+      // For the upload's own pipeline, another writer has changed the inode.
+      await #expect(throws: FilesystemError.contended) {
+        try await upload.receive(data, zeros: 0)
+        _ = try await upload.finish(modified: nil)
+      }
+      #expect(try await filesystem.newestRecord(upload.fileID)?.version == unanswered?.version)
+      await upload.abandon()
+      #expect(try site.markedCount == 0)
+      #expect(try await Data(filesystem.get("/site/file")) == data)
+      try await eventually { filesystem.content.writeMemory.largeCommitCount == 0 }
+    }
+  }
+
+  @Test("Adjacent writes to an open file share a commit, and each is applied once", arguments: [8_192, 10_240])
+  func joinedWrites(size: Int) async throws {
+    try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
+      let process = OpenFilesTests.Process(filesystem)
+      let address: String = try await process.make("/file").address
+      let order: WriteDependencies = try process.files.findOpenFile(address, for: InProcessDomain.owner).file.writes
+      let data: [UInt8] = Self.bytes(4 * size)
+      // A slow first write rules out joining.
+      try await eventually {
+        let session: [UInt8] = try await filesystem.openSession(owner: path("/owner"))
+        let ids: [OperationID] = (1...4).map { OperationID(session: session, sequence: $0) }
+        @Sendable func write(_ number: Int, follows: Bool = true) async throws -> Version {
+          var request: OperationContext = filesystem.asOwner
+          request.operation = ids[number]
+          return try await process.files.write(
+            data[number * size..<(number + 1) * size], to: address, at: UInt64(number * size),
+            after: follows ? ids[number - 1] : nil, request
+          ).version
+        }
+        let first: Version = try await write(0, follows: false)
+        order.begin(ids[1])
+        defer { order.end(ids[1]) }
+        async let third: Version = write(2)
+        try await eventually { order.successor(of: ids[1]) != nil }
+        async let fourth: Version = write(3)
+        try await eventually { order.successor(of: ids[2]) != nil }
+        let versions: [Version] = try await [write(1), third, fourth]
+        #expect(try await write(2, follows: false) == versions.last)
+        #expect(try await filesystem.get("/file") == data)
+        return versions.allSatisfy { $0 == first.next }
+      }
+      await process.end()
+    }
+  }
+}
