@@ -198,6 +198,14 @@ package final class SimulatedDisk: FileLayer, Sendable {
     }
   }
 
+  package func link(_ path: String, to newPath: String) throws(FileError) {
+    try self.withPower { state throws(FileError) in
+      guard let id = state.names[path] else { throw .notFound }
+      guard state.names[newPath] == nil else { throw .exists }
+      Self.change(.add(newPath, id), path: newPath, in: &state)
+    }
+  }
+
   package func remove(_ path: String) throws(FileError) {
     try self.withPower { state throws(FileError) in
       guard state.names[path] != nil else { throw .notFound }

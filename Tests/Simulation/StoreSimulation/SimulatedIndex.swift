@@ -141,6 +141,8 @@ package final class SimulatedIndex: StoreIndex, Sendable {
         state.results[session] = state.results[session]?
           .filter { $0.key > header.highestSequence || header.highestSequence - $0.key < 1_024 }
       }
+      for (session, sequence) in layer.removedResults { state.results[session]?[sequence] = nil }
+      for digest in layer.removedCertificates { state.certificates[digest] = nil }
       state.certificates.merge(layer.certificates) { $1 }
       state.facts.merge(layer.facts) { $1 }
       state.facts = state.facts.filter { !$0.value.isEmpty }

@@ -32,6 +32,9 @@ package struct ChangeLayer: Sendable {
   package var results: [SessionID: [UInt64: [UInt8]]] = [:]
   package var certificates: [Digest: [UInt8]] = [:]
   package var facts: [String: [UInt8]] = [:]
+  /// Rows that an import of differences removes. No log entry removes such rows one by one.
+  package var removedResults: [(session: SessionID, sequence: UInt64)] = []
+  package var removedCertificates: [Digest] = []
 
   /// The last entry whose changes are in this layer or below.
   package var lastIndex = LogIndex.zero

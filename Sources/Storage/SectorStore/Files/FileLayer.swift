@@ -25,6 +25,8 @@ package protocol FileLayer: Sendable {
   /// Opens an existing file for writes that bypass the page cache; nil if that is not possible.
   func openUncached(_ path: String) -> UncachedFile?
   func rename(_ path: String, to newPath: String) throws(FileError)
+  /// Gives a file a second name. Throws if the filesystem has no hard links.
+  func link(_ path: String, to newPath: String) throws(FileError)
   func remove(_ path: String) throws(FileError)
   /// Makes created, renamed and removed names in this directory durable.
   func syncDirectory(_ path: String) throws(FileError)
@@ -36,6 +38,10 @@ package protocol FileLayer: Sendable {
 
 extension FileLayer {
   package func openUncached(_ path: String) -> UncachedFile? { nil }
+}
+
+extension FileLayer {
+  package func link(_ path: String, to newPath: String) throws(FileError) { throw .failed(operation: "link", code: 0) }
 }
 
 package protocol FileLock: AnyObject, Sendable {

@@ -53,6 +53,10 @@ package struct HostFiles: FileLayer {
     if Glibc.rename(path, newPath) != 0 { throw FileError(errno, "rename") }
   }
 
+  package func link(_ path: String, to newPath: String) throws(FileError) {
+    if Glibc.link(path, newPath) != 0 { throw FileError(errno, "link") }
+  }
+
   package func remove(_ path: String) throws(FileError) {
     if unlink(path) != 0 { throw FileError(errno, "unlink") }
   }

@@ -378,6 +378,10 @@ package final class SQLiteIndex: StoreIndex {
 
   package func write(_ layer: ChangeLayer, importMark mark: [UInt8]) throws(StoreError) {
     try self.write(layer) { database in
+      let result = try RowStatement(database, "DELETE FROM results WHERE session = ? AND sequence = ?")
+      for (session, sequence) in layer.removedResults { try result.run(.bytes(session.bytes), .unsigned(sequence)) }
+      let certificate = try RowStatement(database, "DELETE FROM certificates WHERE digest = ?")
+      for digest in layer.removedCertificates { try certificate.run(.bytes(digest.bytes)) }
       // Create the table only here, so that stores without an import do not have it.
       try database.execute(
         sql: """

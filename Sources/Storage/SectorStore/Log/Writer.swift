@@ -15,6 +15,10 @@ struct Writer: Sendable {
   var log: SegmentedLog
   private(set) var sectorPool = SlotPool()
   private(set) var nodePool = SlotPool()
+  /// Slots with blocks of a ``StoreFromDifferencesBuilder``. They count as used, but are not in the block map.
+  private(set) var lentSlots: SlotNumbers = SlotNumbers()
+  /// Holds the slots that this store shares with the store that replaces it.
+  var successorSnapshot: StoreSnapshot?
 
   /// Entries that were accepted but are not in the log yet.
   private var staged: [Staged] = []
@@ -450,6 +454,34 @@ struct Writer: Sendable {
 
   private mutating func release(_ blocks: [LoggedChange.BlockPlacement]) {
     for block in blocks { self.withSlotPool(block.level) { $0.release(block.runs) } }
+  }
+
+  /// Adds free slots to ``lentSlots``. Leaves only the disk space that the borrower needs for its log and last rows.
+  mutating func lend(_ count: Int, level: UInt8) throws(StoreError) -> [SlotRun] {
+    self.reclaimFreedSlots()
+    let reserved = self.configuration.logSegmentBytes * 3 / 2
+    try self.growDataFilesIfSpaceAllows(level, for: count, reserved: reserved, isMinimal: true)
+    var runs: [SlotRun] = []
+    guard self.withSlotPool(level, { $0.allocate(count, into: &runs) }) else { throw .noSpace }
+    for run in runs {
+      for slot in run.first..<run.first + UInt64(run.count) { self.lentSlots.append(slot, level: level) }
+    }
+    return runs
+  }
+
+  /// Adds a slot to ``lentSlots``. Returns false if it is not free.
+  mutating func lendIfFree(_ slot: UInt64, level: UInt8) -> Bool {
+    guard self.withSlotPool(level, { $0.markUsed(slot) }) else { return false }
+    self.lentSlots.append(slot, level: level)
+    return true
+  }
+
+  /// Frees those of the slots that were lent.
+  mutating func takeBack(_ slots: SlotNumbers) {
+    let (returned, rest) = self.lentSlots.divided(by: slots)
+    self.lentSlots = rest
+    self.sectorPool.release(returned.sectors)
+    self.nodePool.release(returned.nodes)
   }
 
   /// Takes back the slots that are no longer used.

@@ -40,27 +40,12 @@ struct SnapshotImportState: Sendable {
     storeIndex: (any StoreIndex)?
   ) throws(StoreError) -> SnapshotImportState {
     guard StoreHeader.isValid(sectorSize: configuration.sectorSize) else { throw .invalidChange(.blockSizeWrong) }
-    let lock: any FileLock
-    do throws(FileError) {
-      try files.makeDirectory(directory)
-      lock = try files.lock(directory + "/lock")
-    } catch {
-      throw StoreError(error)
-    }
+    let folder = ImportDirectory(path: directory, files: files)
+    let lock = try folder.lock()
     do throws(StoreError) {
-      let isStore: Bool
-      do throws(FileError) {
-        isStore = try files.list(directory).contains(StoreHeader.fileName)
-        if !isStore {
-          for name in ["log", "data"] { try files.makeDirectory(directory + "/" + name) }
-        }
-      } catch {
-        throw StoreError(error)
-      }
-      guard !isStore else { throw .alreadyExists }
       if let state = try Self.resume(directory, configuration, start, files, storeIndex, lock) { return state }
       guard storeIndex == nil else { throw .alreadyExists }
-      do throws(FileError) { try Self.clear(directory, files: files) } catch { throw StoreError(error) }
+      try folder.clear()
       guard let state = try Self.resume(directory, configuration, start, files, nil, lock) else {
         throw .failed("an empty index is not empty")
       }
@@ -101,6 +86,8 @@ struct SnapshotImportState: Sendable {
       }
       let state: SnapshotImportState
       do throws(FileError) {
+        // Data files that are left from an import of differences can be links to those of a store.
+        if progress.cursor == nil { try ImportDirectory(path: directory, files: files).empty("data") }
         // Make the names of the index and the directories durable, so that the first progress cannot be lost with them.
         try files.syncDirectory(directory)
         try files.syncDirectory(StoreHeader.parent(of: directory))
@@ -143,18 +130,6 @@ struct SnapshotImportState: Sendable {
       fileBytes: configuration.dataFileBytes, growthBytes: min(configuration.dataFileGrowthBytes, 32 << 20))
     self.sectorWriter = SlotWriter(files: self.sectors)
     self.nodeWriter = SlotWriter(files: self.nodes)
-  }
-
-  private static func clear(_ directory: String, files: any FileLayer) throws(FileError) {
-    for part in ["log", "data"] {
-      let path = directory + "/" + part
-      for name in try files.list(path) { try files.remove(path + "/" + name) }
-      try files.syncDirectory(path)
-    }
-    for name in try files.list(directory) where name.hasPrefix("index.sqlite") {
-      try files.remove(directory + "/" + name)
-    }
-    try files.syncDirectory(directory)
   }
 
   // MARK: Adding
@@ -325,20 +300,8 @@ struct SnapshotImportState: Sendable {
       // Closing moves all rows to SQLite's main file.
       self.storeIndex.close()
       do throws(FileError) {
-        let log = self.directory + "/log"
-        // Remove files of an import that was interrupted at this point.
-        for name in try self.files.list(log) { try self.files.remove(log + "/" + name) }
-        try self.files.syncDirectory(log)
-        var segments = try SegmentedLog.create(
-          at: log, generation: self.configuration.generation, segmentBytes: self.configuration.logSegmentBytes,
-          firstIndex: self.pendingProgress.index.next, files: self.files)
-        if hardState != LogTermAndVote() {
-          try segments.ensureSpace(byteCount: SegmentedLog.hardStateBytes)
-          segments.setHardState(hardState)
-          try segments.sync()
-        }
-        try self.files.syncDirectory(self.directory + "/data")
-        try StoreHeader(self.configuration).write(to: self.directory, files: self.files)
+        try ImportDirectory(path: self.directory, files: self.files)
+          .makeStore(self.configuration, after: self.pendingProgress.index, hardState: hardState)
       } catch {
         throw .store(StoreError(error))
       }

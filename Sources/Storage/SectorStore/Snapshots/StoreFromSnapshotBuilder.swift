@@ -96,6 +96,8 @@ package enum SnapshotFault: String, Hashable, Sendable {
   case tooManySessions
   /// The number of rows differs from the sender's count.
   case countsDiffer
+  /// An answer of a ``DifferenceSource`` cannot be decoded, or does not match its request.
+  case messageMalformed
   /// `finish` was called before the last item was added.
   case endMissing
 }

@@ -10,9 +10,9 @@ package final class StoreSnapshot: Sendable {
   /// The last entry that the snapshot contains, and its term.
   package let index: LogIndex
   package let term: UInt64
-  private let sectorSize: Int
-  private let rows: any StoreIndexSnapshot
-  private let storeState: LiveState
+  let sectorSize: Int
+  let rows: any StoreIndexSnapshot
+  let storeState: LiveState
   private let sectors: DataFiles
   private let nodes: DataFiles
   private let isOpen = Mutex(true)
@@ -87,7 +87,7 @@ package final class StoreSnapshot: Sendable {
     return (page.items, last == .end ? nil : last)
   }
 
-  private struct Page {
+  struct Page {
     let byteCountMax: Int
     private(set) var items: [SnapshotItem] = []
     private var byteCount = 0
@@ -103,7 +103,7 @@ package final class StoreSnapshot: Sendable {
   }
 
   /// Adds the blocks of a group that are behind the cursor, until the page is full.
-  private func appendBlocks(
+  func appendBlocks(
     _ group: BlockGroup, key: BlockGroupKey, after cursor: SnapshotCursor?, mayLackBlocks: Bool, to page: inout Page
   ) throws(StoreError) {
     var mask: UInt64 = 0
