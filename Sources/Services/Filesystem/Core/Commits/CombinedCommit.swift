@@ -47,9 +47,9 @@ struct CombinedCommit: Sendable {
   /// changed, perhaps because of another part, and the caller must send this one alone.
   func isAnswered(by outcome: Result<CommitSuccess, SectorError>) -> Bool {
     switch outcome {
-    case .success(.applied), .failure(.notLeader): true
+    case .success(.applied), .failure(.notLeader), .failure(.unreachable): true
     // The commit may have been applied.
-    case .failure(.leadershipLost), .failure(.notServing), .failure(.unreachable), .failure(.internalFault): true
+    case .failure(.leadershipLost), .failure(.notServing), .failure(.internalFault): true
     case .failure(.conflict(let file, _)): self.files.contains(file)
     case .success(.repeated), .failure: false
     }

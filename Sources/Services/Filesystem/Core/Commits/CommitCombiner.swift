@@ -78,7 +78,10 @@ final class CommitCombiner: Sendable {
       defer { self.finish(key) }
       guard let batch = self.takeBatch(with: timer, key), !batch.waiters.isEmpty else { return try await send(commit) }
       outcome = await CallContext.run(for: batch.calls, at: member) { () async -> Outcome in
+        // The cancellation of this task must not fail the other parts. After `busy`, each is sent alone.
+        if Task.isCancelled { return .failure(.busy) }
         do throws(SectorError) { return .success(try await send(batch.combined.commit)) } catch {
+          if case .unreachable = error, Task.isCancelled { return .failure(.busy) }
           return .failure(error)
         }
       }
