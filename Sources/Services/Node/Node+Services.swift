@@ -126,7 +126,9 @@ extension Node {
         logger: self.logger),
       MembershipKeeper(
         cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
-        dialer: member.dialer, members: MemberListFile(self.directory, logger: self.logger), logger: self.logger),
+        dialer: member.dialer, transfers: member.transfers,
+        members: MemberListFile(self.directory, logger: self.logger), logger: self.logger),
+      AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, logger: self.logger),
       member.scrub,
     ]
     if let parent = member.parent { services += self.parentClusterServices(member, parent, server) }

@@ -23,13 +23,14 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   let incarnations: IncarnationGuard
   private let ownRun: ProcessRun
   let dialer: Dialer
+  private let transfers: SnapshotTransfers
   let memberListFile: MemberListFile
   let logger: Logger
   private let state = Mutex(State())
 
   init(
     cluster: SectorCluster, connections: MemberConnections, incarnations: IncarnationGuard, run: ProcessRun,
-    dialer: Dialer,
+    dialer: Dialer, transfers: SnapshotTransfers,
     members: MemberListFile, logger: Logger
   ) {
     self.cluster = cluster
@@ -37,6 +38,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.incarnations = incarnations
     self.ownRun = run
     self.dialer = dialer
+    self.transfers = transfers
     self.memberListFile = members
     self.logger = logger
   }
@@ -273,7 +275,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         return try await SnapshotSender.send(
           snapshot, of: self.cluster.store, from: self.cluster.replica.member, incarnation: self.cluster.incarnation,
           generation: self.cluster.generation.rawValue, to: peer, dialer: self.dialer,
-          heal: { [cluster] in await cluster.healing.healForSnapshot($0) })
+          heal: { [cluster] in await cluster.healing.healForSnapshot($0) },
+          progress: { [transfers] in transfers.note($0, of: peer.id) })
       } catch {
         // The member has the snapshot, but the answer to an earlier attempt was lost.
         if (error as? StatusDetails)?.reason == "NOT_NEEDED" { return }
@@ -343,19 +346,39 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     }
   }
 
+  /// Pauses for 1 to 600 seconds, because each attempt compares both stores again. Ends early if this member stops
+  /// leading, or has uncommitted entries for a second: it may then need the other member for a majority.
+  private func pauseAfterFailure(_ length: Duration) async {
+    let end = ContinuousClock.now + min(length, .seconds(600))
+    repeat {
+      let last = self.cluster.replica.status.last.index
+      try? await Task.sleep(for: .seconds(1))
+      guard self.cluster.isLeading, self.cluster.replica.status.commit >= last else { return }
+    } while ContinuousClock.now < end && !Task.isCancelled
+  }
+
   private func sendSnapshot(to member: MemberID) async {
     var index: StoreLogIndex?
     var isRefused = false
     if let path = self.cluster.members.path(of: member), await self.answersBeforeSnapshot(path) {
+      let began = ContinuousClock.now
       do {
         let snapshot = try await self.cluster.store.snapshot(keepsLog: true)
         defer { snapshot.close() }
         let peer = MemberPeer(id: member, path: path, addresses: self.cluster.members.addresses(of: path))
         self.logger.info(
           "sending a snapshot", metadata: ["to": "\(path)", "index": "\(snapshot.index.rawValue)"])
+        self.transfers.begin(
+          to: member, in: self.cluster.replica.hardState.term, totalByteCount: self.cluster.status().usedBytes)
         try await self.send(snapshot, to: peer)
+        let sent = self.transfers.end(to: member, .installed)
         index = snapshot.index
-        self.logger.info("sent a snapshot", metadata: ["to": "\(path)", "index": "\(snapshot.index.rawValue)"])
+        self.logger.info(
+          "sent a snapshot",
+          metadata: [
+            "to": "\(path)", "index": "\(snapshot.index.rawValue)", "bytes": "\(sent.byteCount)",
+            "kind": sent.isByDifferences ? "differences" : "whole",
+          ])
         self.expireCachedIdentity(path)
         self.cluster.replica.snapshotTransferEnded(for: member, through: index)
         // While the snapshot is open, the log entries after it are kept.
@@ -363,11 +386,13 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       } catch {
         self.incarnations.checkRefusal(error)
         isRefused = Self.isCausedByFullDisk(error)
+        let lacksSpace = (error as? StatusDetails)?.reason == "NO_SPACE"
+        _ = self.transfers.end(to: member, lacksSpace ? .noSpace : .failed)
         self.logger.warning("a snapshot was not sent", metadata: ["to": "\(path)", "error": "\(error)"])
         if self.state.withLock({ $0.damageHandover.shouldHandOver(after: error, at: .now) }) {
           await LeadershipHandover.handOverLeadership(self.cluster.replica)
         }
-        try? await Task.sleep(for: .seconds(1))
+        await self.pauseAfterFailure(lacksSpace ? began.duration(to: .now) * 4 : .zero)
       }
       self.expireCachedIdentity(path)
     }

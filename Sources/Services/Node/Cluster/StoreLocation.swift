@@ -19,6 +19,7 @@ struct StoreLocation: Sendable {
   private var replacedStorePath: String { self.path + ".outgoing" }
 
   var hasStore: Bool { self.isStore(self.path) }
+  var hasIncomingData: Bool { OwnerOnlyFiles.exists(self.incomingStorePath + "/index.sqlite") }
 
   /// Replaces the store by a complete new one, if there is one. A crash at any point leaves one of the two, and the
   /// next start continues from there. Call it while no store is open.

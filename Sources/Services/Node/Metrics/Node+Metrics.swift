@@ -18,7 +18,7 @@ extension Node {
     let metrics = NodeMetrics(
       registry: context.metrics, start: context.start, credential: context.identity.credential,
       connections: server.transport.connections, cluster: cluster, filesystem: server.components.filesystem,
-      scrub: server.components.member?.scrub, traces: self.traces)
+      scrub: server.components.member?.scrub, transfers: server.components.member?.transfers, traces: self.traces)
     let endpoint = MetricsEndpoint(
       listen: listen, eventLoops: context.eventLoops, pool: context.pool, logger: self.logger,
       metricsText: metrics.metricsText)

@@ -31,6 +31,8 @@ struct NodeMetrics: Sendable {
   let filesystem: FilesystemParts?
   /// Nil in a process without a store.
   let scrub: ScrubKeeper?
+  /// Nil in a process without a store.
+  let transfers: SnapshotTransfers?
   /// Nil when tracing is off.
   let traces: TraceRecorder?
 
@@ -55,6 +57,7 @@ struct NodeMetrics: Sendable {
     families += self.sentContentFamilies()
     if let filesystem { families += self.directoryFamilies(filesystem) }
     if let scrub { families += self.scrubFamilies(scrub) }
+    if let transfers { families += self.snapshotFamilies(transfers.totals) }
     if let traces { families += traces.families }
     return PrometheusText(families + self.registry.families()).bytes
   }
@@ -235,6 +238,20 @@ struct NodeMetrics: Sendable {
       gauge("leases", "Leases of directories; 0 unless this process leads.", .integer(UInt64(leases.leases))),
       self.members(status),
     ] + self.memberProgress(status)
+  }
+
+  private func snapshotFamilies(_ totals: SnapshotTransfers.Totals) -> [MetricFamily] {
+    [
+      MetricFamily(
+        "blocktree_snapshot_sent_bytes_total", .counter,
+        help: "Bytes of snapshots for other members, including the digests that they sent.", .integer(totals.byteCount)),
+      MetricFamily(
+        "blocktree_snapshots_sent_total", .counter, help: "Snapshots that other members have received completely.",
+        [
+          Sample([Label("kind", "differences")], .integer(totals.differencesCount)),
+          Sample([Label("kind", "whole")], .integer(totals.wholeCount)),
+        ]),
+    ]
   }
 
   private func members(_ status: ClusterStatus) -> MetricFamily {

@@ -43,7 +43,8 @@ extension Node {
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
-        cluster, upkeep: parts.scrub, release: Release.name, clock: { WallClock.milliseconds() },
+        cluster, upkeep: parts.scrub, transfers: parts.transfers, release: Release.name,
+        clock: { WallClock.milliseconds() },
         askFormatLevel: askFormatLevel
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
@@ -53,7 +54,7 @@ extension Node {
       },
       MemberServiceHandler(configuration, receiver: parts.inbox.callbacks),
       self.snapshotReceiver(
-        parts.storage.storeLocation, context.end, snapshots, parts.incarnations,
+        parts.storage.storeLocation, context.end, snapshots, parts.incarnations, store: cluster.store,
         wants: { index, term in cluster.replica.lacksEntry(index, term: term) },
         hardState: {
           // Stop the member before its state is read: it must not vote or acknowledge afterwards, because the new store
@@ -68,7 +69,7 @@ extension Node {
   /// Makes the service that receives a snapshot of another member, and restarts the node with it.
   func snapshotReceiver(
     _ place: StoreLocation, _ end: StopOrRestartRequest, _ member: MemberServiceHandler.Dependencies,
-    _ incarnations: IncarnationGuard,
+    _ incarnations: IncarnationGuard, store: SectorStore? = nil,
     wants: @escaping @Sendable (StoreLogIndex, UInt64) -> Bool,
     hardState: @escaping @Sendable () async -> LogTermAndVote
   ) -> any RegistrableRPCService {
@@ -81,6 +82,8 @@ extension Node {
         end.request(.newStoreReady)
       })
     configuration.takesAnySectorSize = !hasStore
+    configuration.acceptsDifferences = true
+    configuration.presentStore = store
     // The snapshot is incomplete, but the member has stopped already. So restart it with its present store.
     configuration.abandoned = { end.request(.newStoreReady) }
     let inbox = SnapshotImporter(configuration)

@@ -73,6 +73,7 @@ extension Node {
     /// The present and former addresses of this process.
     let ownAddresses: @Sendable () -> Set<NetworkAddress>
     let removal = OwnRemovalState()
+    let transfers: SnapshotTransfers = SnapshotTransfers()
   }
 
   func makeMemberComponents(

@@ -16,6 +16,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   private let performRecovery: @Sendable (RecoveryWarrant) async throws -> Void
   /// Scrubs the store; nil if scrubbing is not available.
   private let maintenance: (any StoreMaintenance)?
+  private let transfers: SnapshotTransfers?
   private let askFormatLevel: FormatLevels.Query
   private let releaseVersion: String
   private let nowMilliseconds: @Sendable () -> UInt64
@@ -32,12 +33,14 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   ///   - recovered: begins a new incarnation with a warrant that is valid for this member now. The new incarnation is
   ///     durable when the function returns.
   package init(
-    _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, release: String,
+    _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, transfers: SnapshotTransfers? = nil,
+    release: String,
     clock: @escaping @Sendable () -> UInt64, askFormatLevel: @escaping FormatLevels.Query,
     recovered: @escaping @Sendable (RecoveryWarrant) async throws -> Void
   ) {
     self.cluster = cluster
     self.maintenance = upkeep
+    self.transfers = transfers
     self.releaseVersion = release
     self.askFormatLevel = askFormatLevel
     self.nowMilliseconds = clock
@@ -49,6 +52,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   ) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
     _ = try self.cluster.roles.caller(context)
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
+    self.transfers?.addReports(to: &response)
     response.release = self.releaseVersion
     response.capabilities = Capabilities.current.rawValue
     response.clockMs = Int64(clamping: self.nowMilliseconds())

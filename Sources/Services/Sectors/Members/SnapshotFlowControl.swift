@@ -40,6 +40,7 @@ final class SnapshotFlowControl: Sendable {
       if !state.isStarted {
         state.isStarted = true
         state.progress.start = cursor
+        state.progress.isByDifferences = response.acceptsDifferences
       }
       if response.installed {
         guard state.hasSentLastRequest, received == state.progress.sentByteCount else {
@@ -49,6 +50,9 @@ final class SnapshotFlowControl: Sendable {
       }
       state.progress.receivedByteCount = received
       state.progress.durableCursor = cursor
+      state.progress.queryByteCount += UInt64(response.query.count)
+      state.progress.presentByteCount = max(state.progress.presentByteCount, response.presentByteCount)
+      state.progress.missingByteCount = response.missingByteCount
       return (state.progress, state.takeWaiter())
     }
     waiter?.resume()
@@ -80,6 +84,7 @@ final class SnapshotFlowControl: Sendable {
 
   func recordReadFailure(_ error: StoreError) { self.state.withLock { $0.failure = error } }
   var readFailure: StoreError? { self.state.withLock { $0.failure } }
+  var isByDifferences: Bool { self.state.withLock { $0.progress.isByDifferences } }
   var isInstalled: Bool { self.state.withLock { $0.progress.isInstalled } }
 
   private func wait(until condition: @Sendable (State) -> Bool) async throws(CancellationError) {
@@ -114,6 +119,14 @@ package struct SnapshotProgress: Hashable, Sendable {
   package var receivedByteCount: UInt64 = 0
   /// Whether the receiver has created its new store.
   package var isInstalled = false
+  /// Whether the receiver asks for differences, instead of taking all items.
+  package var isByDifferences: Bool = false
+  /// Bytes of the receiver's queries for differences.
+  package var queryByteCount: UInt64 = 0
+  /// With differences: bytes of blocks that the receiver has kept or received.
+  package var presentByteCount: UInt64 = 0
+  /// The receiver lacks at least so much disk space; 0 if unknown.
+  package var missingByteCount: UInt64 = 0
 
   package init() {}
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Inodes
 internal import Raft
 package import SectorStore
 internal import Support
@@ -10,6 +11,9 @@ private import Synchronization
 /// Imported items stay in the directory after an interruption, even if the process ends. When the same snapshot is sent
 /// again, the import continues there. Once a snapshot is complete, the directory is a store, and no further snapshot is
 /// accepted. The process must then replace the member's own store with it, and create another ``SnapshotImporter``.
+///
+/// If the sender offers differences, the new store shares the blocks of the member's own store, and an interrupted
+/// import continues with any snapshot.
 ///
 /// Imports block, so they run on threads of their own.
 package final class SnapshotImporter: Sendable {
@@ -23,6 +27,10 @@ package final class SnapshotImporter: Sendable {
     package var files: any FileLayer
     /// Whether to accept any sector size, because no store exists yet.
     package var takesAnySectorSize = false
+    /// Whether to accept an offer of differences.
+    package var acceptsDifferences: Bool = false
+    /// The member's open store, whose blocks need not be sent. Admitted senders must be of its incarnation.
+    package var presentStore: SectorStore?
     /// Whether a snapshot up to this entry and term contains anything that the member lacks. Must be false if the
     /// member's log has this entry or it has applied as much: otherwise, later entries that it has acknowledged would
     /// be lost. Called at the beginning and at the end, before and after `hardState`, on event loops.
@@ -93,6 +101,13 @@ package final class SnapshotImporter: Sendable {
     /// The number of the import that owns this state. Only increases.
     var number: UInt64 = 0
     var importing: StoreFromSnapshotBuilder?
+    var differences: StoreFromDifferencesBuilder?
+
+    mutating func release() {
+      self.importing?.releaseDirectory()
+      self.differences?.releaseDirectory()
+      (self.importing, self.differences) = (nil, nil)
+    }
   }
 
   package let configuration: Configuration
@@ -116,8 +131,8 @@ package final class SnapshotImporter: Sendable {
   ///
   /// - Parameter header: from an admitted sender, and for this member.
   /// - Throws: `MemberError` with `wrongGeneration`, `invalid`, `busy` or `notServing`; `SnapshotError`.
-  func begin(_ header: SnapshotHeader) async throws -> IncomingSnapshot {
-    let store = self.configuration.store
+  func begin(_ header: SnapshotHeader, offersDifferences: Bool) async throws -> IncomingSnapshot {
+    var store = self.configuration.store
     guard header.generation == store.generation else { throw MemberError.wrongGeneration(store.generation) }
     guard self.configuration.takesAnySectorSize || header.sectorSize == store.sectorSize else {
       throw MemberError.invalid(field: "sector_size")
@@ -130,13 +145,16 @@ package final class SnapshotImporter: Sendable {
       admission.current = Import(number: admission.lastImportNumber, header: header)
       return admission.lastImportNumber
     }
+    store.presetMemberID = header.receiver.rawValue
+    store.sectorSize = header.sectorSize
     do {
-      let cursor = try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
-        work.importing?.releaseDirectory()
-        work.importing = nil
-        var store = store
-        store.presetMemberID = header.receiver.rawValue
-        store.sectorSize = header.sectorSize
+      if offersDifferences, self.configuration.acceptsDifferences {
+        var intake = IncomingSnapshot(self, number: number, header: header, start: nil)
+        intake.differences = try await self.beginDifferences(number, header, store)
+        return intake
+      }
+      let cursor = try await self.withImportDirectory(number) { [store] work throws(SnapshotImportError) in
+        work.release()
         let importing = try StoreFromSnapshotBuilder.beginOrResume(
           at: self.configuration.directory, store, index: header.index, term: header.term,
           files: self.configuration.files)
@@ -147,6 +165,28 @@ package final class SnapshotImporter: Sendable {
     } catch {
       await self.end(number)
       throw error
+    }
+  }
+
+  private func beginDifferences(_ number: UInt64, _ header: SnapshotHeader, _ store: StoreConfiguration) async throws
+    -> StoreFromDifferencesBuilder
+  {
+    // A replaced import must return the space that it has borrowed from the present store.
+    try await self.withImportDirectory(number) { $0.release() }
+    var base: DifferenceBase?
+    if let present = self.configuration.presentStore {
+      do throws(StoreError) { base = try await DifferenceBase(present) } catch {
+        // A damaged store cannot serve as a base, but it can be replaced.
+        guard case .damaged = error else { throw Self.translated(.store(error)) }
+      }
+    }
+    return try await self.withImportDirectory(number) { [base] work throws(SnapshotImportError) in
+      let builder = try StoreFromDifferencesBuilder.beginOrResume(
+        at: self.configuration.directory, store, index: header.index, term: header.term, incarnation: header.warrant,
+        base: base, contentID: { (try? InodeRecord(serialized: $0.bytes))?.content.part.stableContentID ?? $0.bytes },
+        files: self.configuration.files)
+      work.differences = builder
+      return builder
     }
   }
 
@@ -179,9 +219,10 @@ package final class SnapshotImporter: Sendable {
       // Check again: the member may have received the missing entries before it stopped acknowledging.
       guard self.configuration.wants(header.index, header.term) else { throw SnapshotError.notNeeded }
       try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
-        guard let importing = work.importing else { throw .store(.closed) }
-        try importing.finish(hardState: hardState)
-        work.importing = nil
+        guard work.importing != nil || work.differences != nil else { throw .store(.closed) }
+        try work.importing?.finish(hardState: hardState)
+        try work.differences?.finish(hardState: hardState)
+        work.release()
         self.importState.withLock { $0.isInstalled = true }
       }
     } catch {
@@ -194,9 +235,7 @@ package final class SnapshotImporter: Sendable {
   func end(_ number: UInt64) async {
     await WorkerThread.run {
       self.directoryState.withLock { work in
-        guard work.number == number else { return }
-        work.importing?.releaseDirectory()
-        work.importing = nil
+        if work.number == number { work.release() }
       }
     }
     self.importState.withLock { admission in
@@ -214,6 +253,13 @@ package final class SnapshotImporter: Sendable {
   }
 
   // MARK: Blocking
+
+  /// Runs a step of an import of differences, if the import may still use the directory.
+  fileprivate func perform<Value: Sendable>(
+    _ number: UInt64, _ body: @escaping @Sendable () throws(SnapshotImportError) -> Value
+  ) async throws -> Value {
+    try await self.withImportDirectory(number) { _ throws(SnapshotImportError) in try body() }
+  }
 
   /// Runs `body` on the directory, if this import may still use it.
   private func withImportDirectory<Value: Sendable>(
@@ -248,13 +294,14 @@ package final class SnapshotImporter: Sendable {
   /// would fail every time.
   private func handleFailure(_ error: SnapshotImportError, _ work: inout DirectoryState) {
     self.importState.withLock { $0.failure = error }
+    // The builder for differences removes wrong data itself.
+    guard work.differences == nil else { return }
     switch error {
     // In these cases the item was not imported, so the earlier items can stay.
     case .invalid(.blockDamaged), .invalid(.itemOutOfRange), .invalid(.blockSizeWrong), .store: return
     case .invalid: break
     }
-    work.importing?.releaseDirectory()
-    work.importing = nil
+    work.release()
     // Clear the directory by starting an import of a different snapshot.
     let cleared = try? StoreFromSnapshotBuilder.beginOrResume(
       at: self.configuration.directory, self.configuration.store, index: .zero, term: .max,
@@ -279,6 +326,8 @@ struct IncomingSnapshot: Sendable {
   private let header: SnapshotHeader
   /// The position from which the sender must continue.
   let start: SnapshotCursor?
+  /// Nil if the sender must send all items. Call its blocking methods in ``perform(_:)``.
+  fileprivate(set) var differences: StoreFromDifferencesBuilder?
 
   fileprivate init(_ inbox: SnapshotImporter, number: UInt64, header: SnapshotHeader, start: SnapshotCursor?) {
     self.importer = inbox
@@ -291,6 +340,12 @@ struct IncomingSnapshot: Sendable {
 
   func add(_ items: [[UInt8]]) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
     try await self.importer.add(items, toImport: self.importNumber)
+  }
+
+  func perform<Value: Sendable>(_ body: @escaping @Sendable () throws(SnapshotImportError) -> Value) async throws
+    -> Value
+  {
+    try await self.importer.perform(self.importNumber, body)
   }
 
   func createStore() async throws { try await self.importer.finish(self.importNumber, self.header) }

@@ -18,6 +18,8 @@ package enum SnapshotLimits {
   /// The maximum number of bytes that are sent but not imported yet. Far more than a receiver collects before it
   /// answers.
   package static let unacknowledgedByteCountMax: UInt64 = 8 << 20
+  /// The maximum number of answers to queries for differences that wait to be sent.
+  static let unansweredQueriesMax: Int = 16
   /// A sender that gets no acknowledgement for this long gives up. Creating the new store may take minutes on a slow
   /// disk, and the receiver acknowledges nothing meanwhile.
   package static let stallTimeout: Duration = .seconds(600)

@@ -19,6 +19,8 @@ package enum SnapshotSender {
 
   /// Sends the snapshot over a new connection. On return, the receiver has a new store with it on disk.
   ///
+  /// A receiver that accepts differences gets only the data that it asks for. Other receivers get all items.
+  ///
   /// Items that the receiver has from an earlier attempt with the same snapshot (same index and term) are not sent
   /// again. So retry after a temporary error, and keep the snapshot open meanwhile; this function does not close it.
   /// The snapshot is read one piece of ``SnapshotLimits/diskBatchByteCount`` ahead, on threads of the store.
@@ -94,13 +96,23 @@ package enum SnapshotSender {
     _ heal: @escaping @Sendable (DamagePlace) async -> Bool, _ progress: @escaping @Sendable (SnapshotProgress) -> Void
   ) async throws {
     let flow = SnapshotFlowControl()
+    let differences = DifferenceAnswers(snapshot, of: store, flow, heal: heal)
     let client = Blocktree_V1_SnapshotService.Client(wrapping: connection.client)
     do {
       try await client.install { writer in
-        try await writer.write(.with { $0.header = .init(header) })
-        try await self.write(snapshot, store, flow, heal, to: writer)
+        try await writer.write(
+          .with {
+            $0.header = .init(header)
+            $0.header.offersDifferences = true
+          })
+        let start = try await flow.waitForResumePosition()
+        if flow.isByDifferences { return try await differences.write(to: writer) }
+        try await self.write(snapshot, after: start, store, flow, heal, to: writer)
       } onResponse: { response in
-        for try await message in response.messages { progress(try flow.receive(message)) }
+        for try await message in response.messages {
+          progress(try flow.receive(message))
+          try await differences.receive(message)
+        }
       }
     } catch {
       // If this store could not be read, report that: the stream's own error is only a consequence.
@@ -115,10 +127,9 @@ package enum SnapshotSender {
   }
 
   private static func write(
-    _ snapshot: StoreSnapshot, _ store: SectorStore, _ flow: SnapshotFlowControl,
+    _ snapshot: StoreSnapshot, after start: SnapshotCursor?, _ store: SectorStore, _ flow: SnapshotFlowControl,
     _ heal: @escaping @Sendable (DamagePlace) async -> Bool, to writer: RPCWriter<Blocktree_V1_InstallRequest>
   ) async throws {
-    let start = try await flow.waitForResumePosition()
     var page = try await self.readPage(snapshot, store, flow, heal, after: start)
     while true {
       let next = page.next

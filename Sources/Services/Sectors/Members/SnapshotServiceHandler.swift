@@ -70,10 +70,17 @@ package struct SnapshotServiceHandler: Blocktree_V1_SnapshotService.SimpleServic
     else { throw MemberError.invalid(field: "header") }
     let header = try self.verifiedHeader(first, caller)
     guard let inbox = self.dependencies.inbox() else { throw MemberError.notServing }
-    let intake = try await inbox.begin(header)
+    let intake = try await inbox.begin(header, offersDifferences: first.header.offersDifferences)
     do {
-      try await response.write(.init(durable: intake.start, receivedByteCount: 0))
-      let byteCount = try await self.receive(&requests, response, intake, from: caller)
+      let byteCount: UInt64
+      if let builder = intake.differences {
+        let queries = DifferenceQueries(
+          intake: intake, builder: builder, response: response, isAdmitted: { self.dependencies.admits(caller) })
+        byteCount = try await queries.run(&requests)
+      } else {
+        try await response.write(.init(durable: intake.start, receivedByteCount: 0))
+        byteCount = try await self.receive(&requests, response, intake, from: caller)
+      }
       try await intake.createStore()
       // The store is complete now, even if the sender has disconnected and gets no answer.
       var last = Blocktree_V1_InstallResponse(durable: .end, receivedByteCount: byteCount)

@@ -66,9 +66,33 @@ extension Diagnosis {
             "check the network between their machines", command)
         }
         guard lag > self.lagEntriesMax else { return nil }
+        if let catchUp = CatchUpStatus(member.progress) {
+          return catchUp.lacksSpace
+            ? nil : Finding(.warning, [name], "\(name) \(catchUp.text)", "keep it running", command)
+        }
         return Finding(
           .warning, [name], "\(name) is \(Format.grouped(lag)) entries behind \(leader)",
           "if the number does not fall, its disk or network is too slow", command)
+      }
+    }
+  }
+
+  /// Members whose disks have too little room for the snapshot that they need.
+  static func membersWithoutRoom(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.flatMap { cluster in
+      cluster.view.members.compactMap { member -> Finding? in
+        guard let catchUp = CatchUpStatus(member.progress), catchUp.lacksSpace else { return nil }
+        let (name, problem) = (member.process, "\(member.process) \(catchUp.text)")
+        let disk = facts.processes.first { $0.status?.member == member.member }?.status?.disk
+        guard let disk, disk.freeBytes >= catchUp.totalBytes - min(catchUp.totalBytes, disk.allocatedBytes) else {
+          return Finding(
+            .critical, [name], problem,
+            "make room on that disk, or use a larger one: it must hold \(Format.size(catchUp.totalBytes))B of data")
+        }
+        return Finding(
+          .critical, [name], problem,
+          "make room on that disk; or stop the process, delete its outdated copy with this command, which first "
+            + "checks that the cluster does not need it, and start the process again", "btnode discard-store --dir DIR")
       }
     }
   }
@@ -100,8 +124,10 @@ extension Diagnosis {
 
   static func disks(_ facts: DomainFacts) -> [Finding] {
     let clusters = facts.clusters
+    // These members have a finding of their own, and removing files would free nothing on their disks.
+    let stuck = clusters.flatMap(\.view.members).filter(\.progress.catchUp.lacksSpace).map(\.member)
     return facts.processes.compactMap { process in
-      guard let status = process.status, status.storeFailure.isEmpty else { return nil }
+      guard let status = process.status, status.storeFailure.isEmpty, !stuck.contains(status.member) else { return nil }
       let (free, held, name) = (status.disk.freeBytes, status.disk.allocatedBytes, process.name)
       guard status.isWritable ? free < self.freeBytesMin || free < held / 19 : free < self.fullDiskFreeBytesMax else {
         return nil

@@ -83,6 +83,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("operating.md#renew-certificates", self.certificates(facts)),
+      ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
       ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),

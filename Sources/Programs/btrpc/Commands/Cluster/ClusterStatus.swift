@@ -46,6 +46,8 @@ struct ClusterReport: Encodable {
     var lag: UInt64?
     var silenceMilliseconds: UInt64?
     var replication: String?
+    /// Nil unless the process needs a snapshot.
+    var catchUp: CatchUpStatus?
     // The process reports the following values itself. They are nil if it does not answer, except `isWritable`, which
     // the leader reports, too.
     var role: String?
@@ -69,7 +71,7 @@ struct ClusterReport: Encodable {
     private enum CodingKeys: String, CodingKey {
       case id, process, addresses, vote, matchIndex, nextIndex, lag, silenceMilliseconds, replication, role, term
       case commitIndex, appliedIndex, lastLogIndex, isWritable, usedBytes, allocatedBytes, freeBytes, logBytes
-      case scrub, storesSetAside, problem
+      case scrub, storesSetAside, problem, catchUp
     }
   }
 
@@ -220,6 +222,8 @@ extension ClusterReport.Member {
         case .unspecified, .UNRECOGNIZED: "unknown"
         }
       self.isWritable = progress.isWritable
+      self.catchUp = CatchUpStatus(progress)
+      if let catchUp { self.remarks.append("it \(catchUp.text)") }
     }
     switch member.own {
     case .success(let own): self.update(own)
