@@ -391,6 +391,29 @@ struct DiagnosisTests {
       ])
   }
 
+  @Test("A member without room to catch up is told to discard its store only if a new one fits", arguments: [8, 12])
+  func catchUp(_ gibibytes: UInt64) {
+    let diagnosis = Self.diagnosis(
+      Self.members { number, status in
+        if number == 3 { status.disk.freeBytes = 0 }
+        guard number == 1 else { return }
+        status.members[1].progress.lag = 12_345
+        status.members[1].progress.catchUp = .with {
+          ($0.byDifferences, $0.totalBytes, $0.presentBytes, $0.sentBytes) = (true, 4_096, 3_072, 2_048)
+        }
+        status.members[2].progress.catchUp = .with {
+          ($0.lacksSpace, $0.totalBytes, $0.missingBytes) = (true, gibibytes << 30, 3 << 30)
+        }
+      })
+    self.expect(
+      diagnosis,
+      [
+        (.critical, "/node3 has too little room to catch up: its disk needs at least 3.0GB more"),
+        (.warning, "/node2 is catching up by differences: 75 % of 4.0KB, 2.0KB sent"),
+      ])
+    #expect(diagnosis.findings.first?.command == (gibibytes == 8 ? "btnode discard-store --dir DIR" : nil))
+  }
+
   @Test("A small cluster is healthy, with a remark that it survives few failures")
   func small() {
     let one = Self.diagnosis([Self.process(Self.status(1, of: 1, in: "/my site"))])

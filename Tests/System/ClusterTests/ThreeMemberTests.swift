@@ -64,12 +64,21 @@ struct ThreeMemberTests {
       await cluster.kill(lost)
       // After a clean stop, the log no longer has the entries that the other member lacks.
       try await cluster.stop(leader)
+      let discard = ["discard-store", "--dir", cluster.directory(lost)]
+      let store = "\(cluster.directory(lost))/generation-1"
+      let refusal = try await Program.run("btnode", discard)
+      #expect(refusal.status == 1 && FileManager.default.fileExists(atPath: store), "no leader has permitted it")
       let countSnapshots = { cluster.logText(leader).ranges(of: "sent a snapshot").count }
       try await cluster.start(leader)
       let snapshotCount = countSnapshots()
       try await cluster.start(behind)
       try await eventually("the leader sends a snapshot") { countSnapshots() > snapshotCount }
       _ = try await cluster.btrpc("mkdir", "/missed/below")
+      #expect(cluster.logText(behind).contains("received=differences"))
+      try await eventually("the two others can do without the store") {
+        try await Program.run("btnode", discard).status == 0
+      }
+      #expect(!FileManager.default.fileExists(atPath: store))
       try await cluster.start(lost)
       try await cluster.settle()
     }

@@ -77,8 +77,12 @@ extension Node {
     var configuration = SnapshotImporter.Configuration(
       directory: place.incomingStorePath, store: member.store, files: self.files, wants: wants,
       hardState: hardState,
-      installed: { _, _ in
-        if hasStore { logger.info("replacing the store with a snapshot, because this member was too far behind") }
+      installed: { _, isByDifferences in
+        if hasStore {
+          logger.info(
+            "replacing the store with a snapshot, because this member was too far behind",
+            metadata: ["received": isByDifferences ? "differences" : "whole"])
+        }
         end.request(.newStoreReady)
       })
     configuration.takesAnySectorSize = !hasStore

@@ -42,13 +42,13 @@ package final class SnapshotImporter: Sendable {
     /// Called if the snapshot fails after `hardState`. The member may continue with its present store.
     package var abandoned: @Sendable () -> Void = {}
     /// Called once, when the directory is a complete and durable store and the sender has been told.
-    package var installed: @Sendable (_ index: StoreLogIndex, _ term: UInt64) -> Void
+    package var installed: @Sendable (_ index: StoreLogIndex, _ isByDifferences: Bool) -> Void
 
     package init(
       directory: String, store: StoreConfiguration, files: any FileLayer = HostFiles(),
       wants: @escaping @Sendable (_ index: StoreLogIndex, _ term: UInt64) -> Bool,
       hardState: @escaping @Sendable () async -> LogTermAndVote,
-      installed: @escaping @Sendable (_ index: StoreLogIndex, _ term: UInt64) -> Void
+      installed: @escaping @Sendable (_ index: StoreLogIndex, _ isByDifferences: Bool) -> Void
     ) {
       self.directory = directory
       self.store = store
@@ -350,7 +350,7 @@ struct IncomingSnapshot: Sendable {
 
   func createStore() async throws { try await self.importer.finish(self.importNumber, self.header) }
 
-  func reportInstalled() { self.importer.configuration.installed(self.header.index, self.header.term) }
+  func reportInstalled() { self.importer.configuration.installed(self.header.index, self.differences != nil) }
 
   func end() async { await self.importer.end(self.importNumber) }
 }

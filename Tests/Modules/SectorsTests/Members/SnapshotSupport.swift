@@ -140,20 +140,24 @@ final class SnapshotReceiver: Sendable {
   private let state: Shared
 
   private final class Shared: Sendable {
-    let installed = Mutex<[(index: StoreLogIndex, term: UInt64)]>([])
+    let installed = Mutex<[StoreLogIndex]>([])
     let isWanted = Mutex(true)
   }
 
-  var installed: [StoreLogIndex] { self.state.installed.withLock { $0.map(\.index) } }
+  var installed: [StoreLogIndex] { self.state.installed.withLock { $0 } }
   func refuseAll() { self.state.isWanted.withLock { $0 = false } }
 
-  init(_ cluster: MemberProcesses, _ number: Int, directory: String, incarnations: IncarnationGuard? = nil) {
+  init(
+    _ cluster: MemberProcesses, _ number: Int, directory: String, incarnations: IncarnationGuard? = nil,
+    acceptsDifferences: Bool = false, store: SectorStore? = nil
+  ) {
     let state = Shared()
-    let inbox = SnapshotImporter(
-      .init(
-        directory: directory, store: SnapshotDonor.configuration,
-        wants: { _, _ in state.isWanted.withLock { $0 } }, hardState: { Self.promised },
-        installed: { index, term in state.installed.withLock { $0.append((index, term)) } }))
+    var configuration = SnapshotImporter.Configuration(
+      directory: directory, store: SnapshotDonor.configuration,
+      wants: { _, _ in state.isWanted.withLock { $0 } }, hardState: { Self.promised },
+      installed: { index, _ in state.installed.withLock { $0.append(index) } })
+    (configuration.acceptsDifferences, configuration.presentStore) = (acceptsDifferences, store)
+    let inbox = SnapshotImporter(configuration)
     let processes = cluster.processes
     self.state = state
     self.inbox = inbox
