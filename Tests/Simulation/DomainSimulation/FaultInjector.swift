@@ -27,9 +27,11 @@ struct FaultInjector: Sendable {
   }
 
   /// Injects faults until there were enough, or the task is cancelled. Returns when the last ones have ended.
-  func run() async throws {
+  func run(beginningWith catchUp: CatchUpFault?) async throws {
+    // The task may be cancelled, but the member must return.
+    try await Task { try await catchUp?.run(self) }.value
     // Each start of a process costs as much time as dozens of operations, so only some worlds have many faults.
-    let count = self.random.number(3...self.random.element(of: [6, 12, 30]))
+    let count = self.random.number(3...self.random.element(of: [6, 12, 30])) - (catchUp?.weight ?? 0)
     let pause = self.random.element(of: [50, 200, 1000])
     for _ in 0..<count {
       guard (try? await Task.sleep(for: self.random.duration(10...pause))) != nil else { return }

@@ -22,10 +22,12 @@ struct ProcessLimits: Sendable {
     ProcessLimits(checkpointEntryCount: WorldRandom().element(of: [40, 80, 150, 1_000]))
   }
 
+  var retainedEntryCount: Int { self.checkpointEntryCount / 2 }
+
   var environment: [String] {
     let limits: [(InjectedLimit, Int)] = [
       (.logSegmentBytes, Self.logSegmentBytes), (.checkpointEntries, self.checkpointEntryCount),
-      (.retainedEntries, self.checkpointEntryCount / 2), (.smallDirectoryNames, Self.smallDirectoryNameCountMax),
+      (.retainedEntries, self.retainedEntryCount), (.smallDirectoryNames, Self.smallDirectoryNameCountMax),
       (.convertedBytesPerCommit, Self.convertedBytesPerCommit),
     ]
     return limits.map { "\($0.rawValue)=\($1)" }

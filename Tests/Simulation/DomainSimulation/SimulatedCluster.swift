@@ -139,6 +139,11 @@ final class SimulatedCluster: Sendable {
   /// The directory with all data of a member, but without its identity.
   static func store(of member: Int) -> String { "\(Self.name(member))/generation-1" }
 
+  /// Whether a member is building a new store beside its present one.
+  func isCatchingUp(_ member: Int) -> Bool {
+    ["", ".incoming/index.sqlite"].allSatisfy { access(Self.store(of: member) + $0, F_OK) == 0 }
+  }
+
   /// Replaces the disk of a member that does not run.
   func emptyStore(of member: Int) {
     let path = Self.store(of: member)

@@ -34,6 +34,7 @@ package struct SimulatedWorld: Sendable {
   private let cluster: SimulatedCluster
   private let people: [Person]
   private let values: Counter
+  private let catchUp: CatchUpFault?
   private let transcript = Transcript()
 
   /// How long the operations may take that have not ended when people have nothing more to do.
@@ -54,11 +55,13 @@ package struct SimulatedWorld: Sendable {
       let seed = simulated_repeat(plan.firstSeed, plan.worldCount, plan.directory)
       if seed == 0 { return }
       if plan.isOver() { _exit(Int32(SIMULATED_ENOUGH)) }
-      try finish(await SimulatedWorld(plan: plan, cluster: cluster, people: people, values: values).run(seed: seed))
+      try finish(
+        await SimulatedWorld(plan: plan, cluster: cluster, people: people, values: values, seed: seed).run(seed: seed))
     }
   }
 
-  private init(plan: SimulationPlan, cluster: SimulatedCluster, people: [Person], values: Counter) {
+  private init(plan: SimulationPlan, cluster: SimulatedCluster, people: [Person], values: Counter, seed: UInt64) {
+    self.catchUp = CatchUpFault(seed: seed)
     (self.plan, self.cluster, self.people, self.values) = (plan, cluster, people, values)
   }
 
@@ -93,8 +96,13 @@ package struct SimulatedWorld: Sendable {
       }
     default: try await self.run(supervisor, nil)
     }
-    return WorldResult(
-      seed: seed, self.transcript, duration: WorldTime.now - began, truncation: try truncation.counts())
+    let counts = try truncation.counts()
+    let comparison = StoreComparison(cluster: self.cluster, supervisor: supervisor, transcript: self.transcript)
+    let hasEqualStores = self.transcript.violations.isEmpty ? await comparison.run() : false
+    var result = WorldResult(seed: seed, self.transcript, duration: WorldTime.now - began, truncation: counts)
+    result.hasLostPowerInCatchUp = supervisor.hasLostPowerInCatchUp && counts.differences > 0
+    result.hasEqualStores = hasEqualStores
+    return result
   }
 
   /// - Parameters:
@@ -146,6 +154,8 @@ package struct SimulatedWorld: Sendable {
       if isolatesLeader, self.plan.hasFaults { try await work.watches.checkWithIsolatedLeader() }
       if self.plan.hasFaults, change == nil { try await self.runLongFaults(with: injector) }
       work.check()
+      // The owner's client does not know a restored domain, whose health was checked already.
+      if !(change is DomainBackup) { await recovery.waitForHealth() }
     } else {
       self.transcript.report(
         "these operations do not end:\n\(self.transcript.pendingLines.joined(separator: "\n"))", on: nil)
@@ -169,7 +179,7 @@ package struct SimulatedWorld: Sendable {
     _ work: Workload, _ leases: LeaseWork, _ large: LargeDirectoryWork?, isSlow: Bool, with injector: FaultInjector
   ) async throws -> Bool {
     let faults = Task {
-      if self.plan.hasFaults { try await injector.run() }
+      if self.plan.hasFaults { try await injector.run(beginningWith: self.catchUp) }
     }
     let hasEnded = try await withThrowingTaskGroup(of: Bool.self) { group in
       group.addTask {

@@ -21,6 +21,7 @@ final class Supervisor: Sendable {
     var withFailedDisks: Set<Int> = []
     var mayHaveDamagedData = false
     var withPowerLosses: Set<Int> = []
+    var hasLostPowerInCatchUp: Bool = false
     /// The members that have needed too much memory.
     var withLargeMemory: Set<Int> = []
   }
@@ -56,6 +57,8 @@ final class Supervisor: Sendable {
 
   func hasLostPower(_ member: Int) -> Bool { self.state.withLock { $0.withPowerLosses.contains(member) } }
 
+  var hasLostPowerInCatchUp: Bool { self.state.withLock { $0.hasLostPowerInCatchUp } }
+
   func hasFailedDisk(_ member: Int) -> Bool { self.state.withLock { $0.withFailedDisks.contains(member) } }
 
   /// Whether the disk of any other member has failed.
@@ -65,11 +68,16 @@ final class Supervisor: Sendable {
 
   /// Ends these members, except for those that are being restarted already, and starts them after a while.
   func restart(_ members: Set<Int>, after length: Duration, _ ending: Ending) async throws {
+    try await self.restart(members, ending) { try? await Task.sleep(for: length) }
+  }
+
+  /// Ends these members, except for those that are being restarted already, and starts them after `body`.
+  func restart(_ members: Set<Int>, _ ending: Ending, after body: () async throws -> Void) async throws {
     let members = self.claim(members)
     defer { self.release(members) }
     let event = self.transcript.begin("\(ending.rawValue) \(Self.names(members))", by: "fault", on: nil)
     for member in members { await self.end(member, ending) }
-    try? await Task.sleep(for: length)
+    try await body()
     try await self.start(members)
     self.transcript.end(event)
   }
@@ -142,6 +150,7 @@ final class Supervisor: Sendable {
       }
     case .powerLoss:
       self.state.withLock { _ = $0.withPowerLosses.insert(member) }
+      if self.cluster.isCatchingUp(member) { self.state.withLock { $0.hasLostPowerInCatchUp = true } }
       process.cutPower()
     case .storeLoss:
       process.kill()

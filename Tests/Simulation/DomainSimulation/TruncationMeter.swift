@@ -9,6 +9,8 @@ struct TruncationMeter: Sendable {
     var recycledSegments = 0
     /// Snapshots for members that had a store, but were too far behind for the leader's log.
     var snapshots = 0
+    /// Those of the snapshots that were received as differences.
+    var differences: Int = 0
   }
 
   private let oldestSegmentsAtStart = Self.members.map(Self.oldestSegment)
@@ -23,7 +25,8 @@ struct TruncationMeter: Sendable {
       if let first = self.oldestSegmentsAtStart[member], let last = Self.oldestSegment(of: member) {
         counts.recycledSegments += max(0, last - first)
       }
-      counts.snapshots += try Self.snapshotCount(of: member)
+      counts.snapshots += try Self.count(Self.snapshotMessage, of: member)
+      counts.differences += try Self.count("received=differences", of: member)
     }
     return counts
   }
@@ -40,10 +43,10 @@ struct TruncationMeter: Sendable {
     return numbers.min()
   }
 
-  private static func snapshotCount(of member: Int) throws -> Int {
+  private static func count(_ message: String, of member: Int) throws -> Int {
     try text(of: "\(SimulatedCluster.name(member)).err").withCString { log in
       var (rest, count) = (log, 0)
-      while let match = strstr(rest, Self.snapshotMessage) { (rest, count) = (UnsafePointer(match + 1), count + 1) }
+      while let match = strstr(rest, message) { (rest, count) = (UnsafePointer(match + 1), count + 1) }
       return count
     }
   }

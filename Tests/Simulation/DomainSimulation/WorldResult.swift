@@ -15,6 +15,11 @@ package struct WorldResult: Sendable {
   package let recycledSegmentCount: Int
   /// The snapshots for members that were too far behind for the leader's log.
   package let snapshotCount: Int
+  /// Whether a member with a store has caught up by differences.
+  package let hasCaughtUpByDifferences: Bool
+  package var hasLostPowerInCatchUp: Bool = false
+  /// Whether the stores of all members could be compared at the end, and were equal.
+  package var hasEqualStores: Bool = false
   package let duration: Duration
   /// Two runs of a seed have the same hash.
   package let hash: UInt64
@@ -32,6 +37,7 @@ package struct WorldResult: Sendable {
     self.faultCount = transcript.faultCount
     (self.pollCount, self.cachedPollCount) = transcript.pollCounts
     (self.recycledSegmentCount, self.snapshotCount) = (truncation.recycledSegments, truncation.snapshots)
+    self.hasCaughtUpByDifferences = truncation.differences > 0
     self.duration = duration
     self.hash = simulated_hash()
     self.failures = transcript.violations.map { violation in

@@ -12,6 +12,9 @@ struct Summary {
   private var cachedPollCount = 0
   private var recycledSegmentCount = 0
   private var snapshotCount = 0
+  private var catchUpWorldCount: Int = 0
+  private var powerLossWorldCount: Int = 0
+  private var equalWorldCount: Int = 0
   private var milliseconds = 0
   /// Combines the hashes of all worlds, in any order.
   private var hash: UInt64 = 0
@@ -25,7 +28,7 @@ struct Summary {
     while fgets(&line, Int32(line.count), file) != nil {
       let text = String(decoding: line.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
       let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
-      guard numbers.count == 10 else { continue }
+      guard numbers.count == 13 else { continue }
       self.worldCount += 1
       self.operationCount += Int(numbers[1])
       self.faultCount += Int(numbers[2])
@@ -36,6 +39,9 @@ struct Summary {
       self.cachedPollCount += Int(numbers[7])
       self.recycledSegmentCount += Int(numbers[8])
       self.snapshotCount += Int(numbers[9])
+      self.catchUpWorldCount += Int(numbers[10])
+      self.powerLossWorldCount += Int(numbers[11])
+      self.equalWorldCount += Int(numbers[12])
     }
   }
 
@@ -51,6 +57,8 @@ struct Summary {
       + "\(self.faultCount) faults in \(self.milliseconds / 1000) virtual seconds, "
       + "\(self.cachedPollCount) of \(self.pollCount) polls from caches, "
       + "\(self.recycledSegmentCount) recycled log segments, \(self.snapshotCount) snapshots, "
+      + "\(self.catchUpWorldCount) worlds caught up by differences, \(self.powerLossWorldCount) lost power meanwhile, "
+      + "\(self.equalWorldCount) compared all stores, "
       + "after \(duration.components.seconds) seconds; hash \(String(self.hash, radix: 16))"
   }
 }

@@ -18,6 +18,7 @@ struct WorldReport {
     let coverage = [result.pollCount, result.cachedPollCount, result.recycledSegmentCount, result.snapshotCount]
     var numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash]
     numbers += coverage.map(UInt64.init)
+    numbers += [result.hasCaughtUpByDifferences, result.hasLostPowerInCatchUp, result.hasEqualStores].map { $0 ? 1 : 0 }
     try appendLine(numbers.map(String.init).joined(separator: " "), to: WorldFiles.counts)
     if self.options.isTraced {
       print(
