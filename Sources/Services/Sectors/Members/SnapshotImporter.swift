@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
 internal import Raft
 package import SectorStore
 internal import Support
@@ -183,7 +182,7 @@ package final class SnapshotImporter: Sendable {
     return try await self.withImportDirectory(number) { [base] work throws(SnapshotImportError) in
       let builder = try StoreFromDifferencesBuilder.beginOrResume(
         at: self.configuration.directory, store, index: header.index, term: header.term, incarnation: header.warrant,
-        base: base, contentID: { (try? InodeRecord(serialized: $0.bytes))?.content.part.stableContentID ?? $0.bytes },
+        base: base, contentID: { $0.contentID },
         files: self.configuration.files)
       work.differences = builder
       return builder
