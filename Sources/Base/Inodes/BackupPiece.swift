@@ -44,6 +44,20 @@ package struct BackupPiece: Hashable, Sendable {
     }
     return items.isEmpty ? nil : items
   }
+
+  /// Appends an item, with its length, to the bytes of a piece.
+  package static func append(_ item: [UInt8], to bytes: inout [UInt8]) {
+    withUnsafeBytes(of: UInt32(clamping: item.count).littleEndian) { bytes.append(contentsOf: $0) }
+    bytes.append(contentsOf: item)
+  }
+
+  /// An encoded item without the bytes of its blocks.
+  package static func outline(of item: [UInt8]) -> [UInt8] {
+    // The fixed fields end with the number of blocks, at most 64. Their checksums follow, and that of the fields.
+    let fixedByteCount = 40
+    guard item.count > fixedByteCount, item[1] == 2 else { return item }
+    return Array(item.prefix(fixedByteCount + 4 * Int(item[fixedByteCount - 4]) + 8))
+  }
 }
 
 /// Cuts the items of a backup into pieces.
@@ -66,13 +80,11 @@ package struct BackupCutter: Sendable {
   /// - Returns: the pieces that end before and after this item, if any.
   package mutating func add(_ item: [UInt8]) -> [[UInt8]] {
     var pieces: [[UInt8]] = []
-    // Items after the blocks of files are few and change with each backup, such as sessions and their results.
-    let isBehindBlocks = item.count > 1 && item[1] > 2
+    let isBehindBlocks = Self.isBehindBlocks(item)
     if isBehindBlocks, !self.isPastBlockItems, let piece = self.finish() { pieces.append(piece) }
     self.isPastBlockItems = isBehindBlocks
-    withUnsafeBytes(of: UInt32(clamping: item.count).littleEndian) { self.bytes.append(contentsOf: $0) }
-    self.bytes.append(contentsOf: item)
-    if self.bytes.count >= Self.pieceByteCountThreshold || Self.endsPiece(item), let piece = self.finish() {
+    BackupPiece.append(item, to: &self.bytes)
+    if Self.endsPiece(item, itemByteCount: item.count, pieceByteCount: self.bytes.count), let piece = self.finish() {
       pieces.append(piece)
     }
     return pieces
@@ -85,12 +97,21 @@ package struct BackupCutter: Sendable {
     return self.bytes
   }
 
+  /// Whether an item comes after the blocks of files. The first such item begins a piece, because these items are few
+  /// and change with each backup, such as sessions and their results.
+  package static func isBehindBlocks(_ item: [UInt8]) -> Bool { item.count > 1 && item[1] > 2 }
+
   /// Whether a piece ends after this item. Decided by the item's length and a hash of its key, so that pieces reach the
   /// intended average length.
-  private static func endsPiece(_ item: [UInt8]) -> Bool {
+  ///
+  /// - Parameters:
+  ///   - item: the item or its outline.
+  ///   - pieceByteCount: the size of the piece with this item.
+  package static func endsPiece(_ item: [UInt8], itemByteCount: Int, pieceByteCount: Int) -> Bool {
+    if pieceByteCount >= self.pieceByteCountThreshold { return true }
     let isRecord = item.count > 1 && item[1] == 1
     let average = UInt64(isRecord ? self.recordPieceByteCountAverage : self.blockPieceByteCountAverage)
-    return self.hash(item.prefix(self.keyEnd(item))) % average < UInt64(item.count)
+    return self.hash(item.prefix(self.keyEnd(item))) % average < UInt64(itemByteCount)
   }
 
   /// Offset at which an item's key ends; the key follows version and kind, as in the format of the store's snapshots. A

@@ -226,6 +226,8 @@ struct BackupServiceTests {
       }
       let pieces = try await service.pieces(as: test.domain.ann, known: [:])
       #expect(pieces.trailer.damagedFiles == trailer.damagedFiles)
+      let ranges = try await service.pieces(as: test.domain.ann, known: [:], knownRanges: [])
+      #expect(ranges.trailer.damagedFiles == trailer.damagedFiles && ranges.lackingPieceCount == 1)
     }
   }
 
@@ -263,6 +265,32 @@ struct BackupServiceTests {
       #expect(second.sentByteCount == new.reduce(0) { $0 + (second.pieces[$1]?.count ?? 0) })
       let all = try second.offered.flatMap { try #require(second.pieces[$0].flatMap(BackupPiece.items)) }
       #expect(Array(second.trailer.sha256) == Digest32(sha256: all.flatMap { $0 }).bytes)
+    }
+  }
+
+  @Test("A backup by ranges has the pieces of a full one, and reads only the wanted ranges")
+  func ranges() async throws {
+    try await withService { service in
+      let (test, ann) = (service.test, service.test.domain.ann)
+      let sectors = Dictionary(uniqueKeysWithValues: (UInt64(0)..<200).map { ($0, sector(UInt8($0))) })
+      var file = try await test.makeFile(sectors: sectors)
+      for _ in 0..<3 { _ = try await test.makeFile(sectors: sectors) }
+      let first = try await service.pieces(as: ann, known: [:], knownRanges: [])
+      let full = try await service.pieces(as: ann, known: first.pieces)
+      #expect(first.offered == full.offered && first.trailer.sha256 == full.trailer.sha256)
+
+      let same = try await service.pieces(as: ann, known: [:], knownRanges: first.ranges)
+      let items = try full.offered.flatMap { try #require(full.pieces[$0].flatMap(BackupPiece.items)) }
+      #expect(same.offered.isEmpty && same.trailer.readByteCount == 0 && same.trailer.sha256.isEmpty)
+      #expect(same.trailer.itemByteCount == full.trailer.itemByteCount)
+      #expect(Array(same.trailer.outlineSha256) == Digest32(sha256: items.flatMap(BackupPiece.outline)).bytes)
+
+      try file.write([7: sector(99)])
+      try await test.apply(file.commit(by: test.domain.node), by: test.domain.node)
+      let changed = try await service.pieces(as: ann, known: [:], knownRanges: first.ranges)
+      let all = try await service.pieces(as: ann, known: first.pieces).offered
+      #expect(changed.offered == all.filter { first.pieces[$0] == nil })
+      #expect(changed.trailer.readByteCount < first.trailer.readByteCount)
     }
   }
 
@@ -366,16 +394,20 @@ private struct PiecedBackup: Sendable {
   /// All pieces, including those that the client already had.
   var pieces: [Digest32: [UInt8]]
   var sentByteCount = 0
+  var ranges: Set<Data> = []
+  var lackingPieceCount: Int = 0
   var trailer = Blocktree_V1_BackupTrailer()
 }
 
 extension TestService {
-  fileprivate func pieces(as principal: TestPrincipal, known: [Digest32: [UInt8]]) async throws -> PiecedBackup {
+  fileprivate func pieces(as principal: TestPrincipal, known: [Digest32: [UInt8]], knownRanges: Set<Data>? = nil)
+    async throws -> PiecedBackup
+  {
     try await self.call(as: principal) { connection in
       let client = Blocktree_V1_BackupService.Client(wrapping: connection.connection.client)
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await client.backupPieces { requests in
-        try await requests.write(.init())
+        try await requests.write(.with { $0.comparesRanges = knownRanges != nil })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }
@@ -384,6 +416,11 @@ extension TestService {
         var bytes: [UInt8] = []
         for try await message in response.messages {
           if message.hasTrailer { backup.trailer = message.trailer }
+          if let knownRanges, !message.ranges.isEmpty {
+            backup.ranges.formUnion(message.ranges.map(\.digest))
+            answer.yield(message.ranges.map { !knownRanges.contains($0.digest) })
+          }
+          backup.lackingPieceCount += message.offer.count(where: \.lacksData)
           let digests = try message.offer.map { try #require(Digest32(bytes: $0.sha256)) }
           backup.offered += digests
           if !message.offer.isEmpty {

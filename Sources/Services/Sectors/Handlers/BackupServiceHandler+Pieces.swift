@@ -23,8 +23,12 @@ extension BackupServiceHandler {
       guard let first = try await exchange.requests.next(isolation: #isolation), first.wanted.isEmpty else {
         throw SectorError.invalid(field: "wanted")
       }
-      do { try await self.sendPieces(by: &exchange, mayBeStale: mayBeStale) } catch is BackupPieceSender.ClientFinished
-      {}
+      do {
+        guard first.comparesRanges else { return try await self.sendPieces(by: &exchange, mayBeStale: mayBeStale) }
+        try await self.withSnapshot(mayBeStale: mayBeStale) { snapshot, header in
+          try await BackupRangeSender(handler: self, snapshot: snapshot, watch: watch).send(header, by: &exchange)
+        }
+      } catch is BackupPieceSender.ClientFinished {}
     }
   }
 
@@ -46,7 +50,7 @@ extension BackupServiceHandler {
 
 /// Offers pieces to a client and sends those that it wants. Buffers up to about ``offerByteCountThreshold`` bytes of
 /// pieces.
-private struct BackupPieceSender {
+struct BackupPieceSender {
   /// The client has ended its side of the stream, because it wants no more pieces.
   struct ClientFinished: Error {}
 
@@ -59,7 +63,7 @@ private struct BackupPieceSender {
   let response: RPCWriter<Blocktree_V1_BackupPiecesResponse>
   let watch: StalledClientDetector
   let handler: BackupServiceHandler
-  private var bufferedPieces: [[UInt8]] = []
+  private var bufferedPieces: [(bytes: [UInt8], lacksData: Bool)] = []
   private var bufferedByteCount = 0
 
   init(
@@ -72,8 +76,17 @@ private struct BackupPieceSender {
     self.handler = handler
   }
 
-  mutating func addToOffer(_ piece: [UInt8]) async throws {
-    self.bufferedPieces.append(piece)
+  /// Sends an offer or ranges, and returns the client's answer.
+  mutating func askWhichAreWanted(_ question: Blocktree_V1_BackupPiecesResponse, count: Int) async throws -> [Bool] {
+    try await self.response.write(question)
+    guard let answer = try await self.requests.next(isolation: #isolation) else { throw ClientFinished() }
+    guard answer.wanted.count == count else { throw SectorError.invalid(field: "wanted") }
+    self.watch.noteActivity()
+    return answer.wanted
+  }
+
+  mutating func addToOffer(_ piece: [UInt8], lacksData: Bool = false) async throws {
+    self.bufferedPieces.append((piece, lacksData))
     self.bufferedByteCount += piece.count
     if self.bufferedByteCount >= Self.offerByteCountThreshold || self.bufferedPieces.count >= Self.offerPieceCountMax {
       try await self.flush()
@@ -83,19 +96,17 @@ private struct BackupPieceSender {
   /// Offers the buffered pieces, and sends those that the client wants.
   mutating func flush() async throws {
     if self.bufferedPieces.isEmpty { return }
-    let digests = try await self.handler.digests(of: self.bufferedPieces)
+    let digests = try await self.handler.digests(of: self.bufferedPieces.map(\.bytes))
     let offer = zip(self.bufferedPieces, digests).map { piece, digest in
       Blocktree_V1_BackupPiece.with {
         $0.sha256 = Data(digest.bytes)
-        $0.byteCount = UInt32(clamping: piece.count)
+        $0.byteCount = UInt32(clamping: piece.bytes.count)
+        $0.lacksData = piece.lacksData
       }
     }
-    try await self.response.write(.with { $0.offer = offer })
-    guard let answer = try await self.requests.next(isolation: #isolation) else { throw ClientFinished() }
-    guard answer.wanted.count == offer.count else { throw SectorError.invalid(field: "wanted") }
-    self.watch.noteActivity()
-    for (piece, isWanted) in zip(self.bufferedPieces, answer.wanted) where isWanted {
-      var rest = piece[...]
+    let wanted = try await self.askWhichAreWanted(.with { $0.offer = offer }, count: offer.count)
+    for (piece, isWanted) in zip(self.bufferedPieces, wanted) where isWanted {
+      var rest = piece.bytes[...]
       while !rest.isEmpty {
         let part = rest.prefix(SnapshotLimits.requestByteCount)
         rest = rest.dropFirst(part.count)

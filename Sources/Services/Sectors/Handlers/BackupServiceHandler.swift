@@ -16,10 +16,10 @@ internal import Trust
 /// A call holds at most two pages of about ``SnapshotLimits/diskBatchByteCount`` in memory, besides the stream's own
 /// buffers. `backupPieces` also holds the pieces of one offer.
 package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServiceProtocol {
-  private let cluster: SectorCluster
+  let cluster: SectorCluster
   private let onStaleBackup: @Sendable () -> Void
   private let backupLock = BackupLock()
-  private let damagedPage = DamagedPagePosition()
+  let damagedPage = DamagedPagePosition()
 
   /// A client that reads nothing for this long is disconnected: its open snapshot holds disk space.
   private static let idleTimeout = Duration.seconds(60)
@@ -130,15 +130,11 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     _ watch: StalledClientDetector, mayBeStale: Bool,
     begin: (Blocktree_V1_BackupHeader) async throws -> Void, _ body: (BackupPage) async throws -> Void
   ) async throws -> Blocktree_V1_BackupTrailer {
-    let time = self.cluster.now()
-    do {
-      let snapshot = try await self.cluster.store.snapshot()
-      // While the snapshot is open, the space of its data is not reused.
-      defer { snapshot.close() }
+    try await self.withSnapshot(mayBeStale: mayBeStale) { snapshot, header in
       // The client tries another member only if it has no header yet. So look for known damage before the header.
       if let cursor = self.damagedPage.take() { _ = try await self.readPage(snapshot, after: cursor, watch) }
       var page = try await self.readPage(snapshot, after: nil, watch)
-      try await begin(self.header(snapshot, time, mayBeStale: mayBeStale))
+      try await begin(header)
       var tally = BackupTally()
       while true {
         let next = page.next
@@ -152,6 +148,19 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         page = following
       }
       return tally.trailer(of: self.cluster.generation)
+    }
+  }
+
+  /// Runs `body` with a snapshot of everything that this member has applied, and translates the store's errors.
+  func withSnapshot<Result>(
+    mayBeStale: Bool, _ body: (StoreSnapshot, Blocktree_V1_BackupHeader) async throws -> Result
+  ) async throws -> Result {
+    let time = self.cluster.now()
+    do {
+      let snapshot = try await self.cluster.store.snapshot()
+      // While the snapshot is open, the space of its data is not reused.
+      defer { snapshot.close() }
+      return try await body(snapshot, self.header(snapshot, time, mayBeStale: mayBeStale))
     } catch StoreError.damaged(.fact) where self.cluster.members.hasOtherVoters {
       // Facts are rows of the index, too.
       throw SectorError.notServing
@@ -162,7 +171,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
 
   // The next two functions hash on the store's threads: the threads of connections must stay free for other calls.
 
-  private func tallyIncluding(_ page: BackupPage, after former: BackupTally) async throws(StoreError) -> BackupTally {
+  func tallyIncluding(_ page: BackupPage, after former: BackupTally) async throws(StoreError) -> BackupTally {
     try await self.cluster.store.runOnReaderThread { () throws(StoreError) in
       var tally = former
       tally.add(page)
@@ -193,8 +202,9 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     }
   }
 
-  private func readPage(
-    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, _ watch: StalledClientDetector
+  func readPage(
+    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, byteCountMax: Int = SnapshotLimits.diskBatchByteCount,
+    _ watch: StalledClientDetector
   ) async throws(StoreError) -> BackupPage {
     let cluster = self.cluster
     do throws(StoreError) {
@@ -202,7 +212,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         defer { watch.noteActivity() }
         return await cluster.healing.healForSnapshot(place)
       } _: { (lostGroups) throws(StoreError) in
-        try await self.readPageWithoutHealing(snapshot, after: cursor, lostGroups)
+        try await self.readPageWithoutHealing(snapshot, after: cursor, byteCountMax: byteCountMax, lostGroups)
       }
     } catch {
       if case .damaged = error, let cursor { self.damagedPage.set(cursor) }
@@ -211,11 +221,10 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   }
 
   private func readPageWithoutHealing(
-    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, _ lostGroups: Set<BlockGroupKey>
+    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, byteCountMax: Int, _ lostGroups: Set<BlockGroupKey>
   ) async throws(StoreError) -> BackupPage {
     try await self.cluster.store.runOnReaderThread { () throws(StoreError) in
-      let (items, next) = try snapshot.items(
-        after: cursor, byteCountMax: SnapshotLimits.diskBatchByteCount, lostGroups: lostGroups)
+      let (items, next) = try snapshot.items(after: cursor, byteCountMax: byteCountMax, lostGroups: lostGroups)
       var page = BackupPage(items: items.map { $0.encoded() }, next: next)
       page.damagedInodes = items.compactMap { $0.groupWithLostBlocks?.inode }
       if case .end(let counts) = items.last { page.counts = counts }
@@ -232,14 +241,18 @@ struct BackupPage: Sendable {
   var damagedInodes: [UInt64] = []
   /// The number of items of each kind in the whole backup; set only on the last page.
   var counts: SnapshotCounts?
+  /// If the client has these items, they are only outlines, and lack this many bytes.
+  var skippedBlockByteCount: Int?
 }
 
 /// Counts and digest of the items sent so far.
-private struct BackupTally {
+struct BackupTally {
   /// The schema's limit for ``damagedInodes``.
   private static let damagedInodesMax = 1_000
 
-  private var digest = RunningDigest()
+  /// Nil once a page was skipped.
+  private var digest: RunningDigest? = RunningDigest()
+  private var outlineDigest: RunningDigest = RunningDigest()
   private var itemCount: UInt64 = 0
   private var byteCount: UInt64 = 0
   private var counts = SnapshotCounts()
@@ -254,8 +267,13 @@ private struct BackupTally {
       self.damagedInodeCount += 1
       if self.damagedInodes.count < Self.damagedInodesMax { self.damagedInodes.append(inode) }
     }
+    if let skipped = page.skippedBlockByteCount {
+      self.digest = nil
+      self.byteCount += UInt64(skipped)
+    }
     for item in page.items {
-      self.digest.update(item)
+      self.digest?.update(item)
+      self.outlineDigest.update(BackupPiece.outline(of: item))
       self.itemCount += 1
       self.byteCount += UInt64(item.count)
     }
@@ -266,7 +284,11 @@ private struct BackupTally {
     .with {
       $0.itemCount = self.itemCount
       $0.itemByteCount = self.byteCount
-      $0.sha256 = Data(self.digest.digest.bytes)
+      if let digest = self.digest {
+        $0.sha256 = Data(digest.digest.bytes)
+      } else {
+        $0.outlineSha256 = Data(self.outlineDigest.digest.bytes)
+      }
       $0.recordCount = self.counts.records
       $0.groupCount = self.counts.blockGroups
       $0.sessionCount = self.counts.sessions
@@ -280,7 +302,7 @@ private struct BackupTally {
 }
 
 /// The position of the page at which damage has ended the last backup.
-private final class DamagedPagePosition: Sendable {
+final class DamagedPagePosition: Sendable {
   private let cursor = Mutex<SnapshotCursor?>(nil)
 
   func set(_ cursor: SnapshotCursor) { self.cursor.withLock { $0 = cursor } }
