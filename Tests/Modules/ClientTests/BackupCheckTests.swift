@@ -44,6 +44,25 @@ struct BackupCheckTests {
     }
   }
 
+  @Test("checks each piece once, and removes only unneeded ones, however many passes it takes")
+  func passes() async throws {
+    let scratch = try Scratch()
+    let store = try await BackupStore.openOrCreate(at: LocalBackupLocation(scratch.path))
+    var pieces: [BackupPiece] = []
+    for byte in UInt8(0)..<12 { pieces.append(try await Self.piece([byte], in: store)) }
+    for (id, own) in [("a", pieces[..<8]), ("b", pieces[4...])] {
+      var builder = BackupPieceListBuilder()
+      for piece in own { _ = builder.add(piece) }
+      try await Self.add(id, [Self.piece(builder.finish() ?? [], in: store)], to: store)
+    }
+    let missing = StoredBackup.relativePath(of: pieces[0])
+    try await store.location.remove(missing)
+    let damage = try await store.checkAndQuarantine(piecesPerPassMax: 50)
+    #expect(damage.backups == ["a"] && damage.pieces == [missing])
+    #expect(try await store.remove(["a"], piecesPerPassMax: 50).pieceCount == 4)
+    #expect(try await store.checkAndQuarantine().backups.isEmpty)
+  }
+
   @Test("ignores the files of other programs, but not a backup that was overwritten")
   func foreignFiles() async throws {
     let scratch = try Scratch()

@@ -349,7 +349,7 @@ struct BackupFileTests {
   func otherFormats() async throws {
     try self.write(Self.messages(Item.all))
     var bytes = try Data(contentsOf: URL(filePath: self.path))
-    bytes[8] = 3
+    bytes[8] = 4
     try bytes.write(to: URL(filePath: self.path))
     #expect(try await self.fault() == "newerFormat")
     try Data("something else\n".utf8).write(to: URL(filePath: self.path))

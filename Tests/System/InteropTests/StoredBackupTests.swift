@@ -21,6 +21,7 @@ struct StoredBackupTests {
     var records: UInt64
     var bytes: UInt64
     var newBytes: UInt64
+    var readBytes: UInt64
   }
 
   private struct Verified: Decodable {
@@ -54,6 +55,7 @@ struct StoredBackupTests {
     try await self.shell.succeed("printf 'Meet at noon.' | btrpc put - /plan.txt && btrpc rm /data/7")
     let second = try await self.make()
     #expect(second.newBytes < first.bytes / 4 && second.bytes > 11_000_000, "\(second)")
+    #expect(first.readBytes > 12_000_000 && second.readBytes < first.readBytes / 2, "\(second)")
     #expect(try await self.verify(0).restored == second.id)
     #expect(try await self.shell.succeed("btrpc backup list kept").contains("restored 20"))
     try await process.stop()
@@ -78,6 +80,32 @@ struct StoredBackupTests {
       #expect(try await self.shell.run("btrpc \(profile) cat /data/7 | cmp - data/7").status == seventh)
       try await restored.stop()
     }
+  }
+
+  @Test("a backup by differences reads only what the target lacks, and has the pieces of a full one")
+  func differences() async throws {
+    var process = try await self.node.start()
+    try await self.shell.succeed("head -c 5000000 /dev/urandom > large && btrpc put large /large")
+    let first = try await self.make()
+    try await process.stop()
+    process = try await self.node.start()
+    #expect(try await self.make().readBytes == 0)
+    let choose = "piece=$(ls -S $(find kept/pieces -type f) | sed -n 1p)"
+    let overwrite = "printf damage | dd of=$piece bs=1 seek=1000 conv=notrunc status=none"
+    for damage in ["rm $piece", overwrite] {
+      try await self.shell.succeed("\(choose); \(damage)")
+      let made = try await self.make()
+      #expect(made.newBytes > 100_000 && made.readBytes <= made.newBytes, "\(made)")
+    }
+    // This damage shows only when the piece is read for the digest of all items.
+    try await self.shell.succeed(
+      "\(choose); touch -r $piece time; \(overwrite); touch -r time $piece; echo new | btrpc put - /new")
+    #expect(try await self.make().readBytes >= first.readBytes)
+    let last = try await self.make("full")
+    #expect(last.readBytes >= first.readBytes)
+    try await self.shell.succeed(
+      "cd full; for piece in $(find pieces -type f -size +100k); do cmp $piece ../kept/$piece || exit 1; done")
+    try await process.stop()
   }
 
   @Test("a trial finds damaged backups, and the next backup repairs them")

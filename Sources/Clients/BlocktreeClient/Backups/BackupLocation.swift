@@ -14,6 +14,9 @@ package protocol BackupLocation: Sendable {
   /// The names in a folder; nil if the folder does not exist.
   func list(_ folder: String) async throws -> [String]?
 
+  /// The size and modification time of a file; nil if the file does not exist.
+  func describe(_ file: String) async throws -> (byteCount: UInt64, modified: Timestamp)?
+
   /// Reads a whole file; nil if the file does not exist.
   ///
   /// - Parameter limit: the largest size in bytes.

@@ -56,7 +56,7 @@ package struct StoredBackupReader: Sendable {
   package let backup: StoredBackup
   private var remainingPieceLists: ArraySlice<BackupPiece>
   private var remainingPieces: ArraySlice<BackupPiece> = []
-  private var itemValidator = BackupItemValidator()
+  private(set) var itemValidator = BackupItemValidator()
   private var hasBegun = false
 
   package init(_ backup: StoredBackup) {

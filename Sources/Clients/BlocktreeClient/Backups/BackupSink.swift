@@ -1,81 +1,177 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
+internal import FoundationEssentials
 internal import Inodes
-private import Synchronization
 internal import Trust
 
-/// Receives the pieces of one backup, and writes those that the store does not have.
-final class BackupSink: Sendable {
-  private let location: any BackupLocation
-  private let state: Mutex<State>
-  private let reportProcessedBytes: (@Sendable (UInt64) -> Void)?
-
-  private struct State {
-    /// Pieces that are stored or being written.
-    var known: Set<Digest32>
-    var list = BackupPieceListBuilder()
-    var lists: [BackupPiece] = []
-    var newByteCount: UInt64 = 0
-    var byteCount: UInt64 = 0
+/// Receives the ranges and pieces of one backup, and writes the pieces that the store does not have. Make one call at a
+/// time.
+actor BackupSink {
+  /// A range whose piece is not in a list yet.
+  private struct PendingRange: Sendable {
+    let key: [UInt8]
+    let digest: Digest32
+    var piece: BackupPiece?
+    /// The modification time of the piece's file; nil if it was not stored before.
+    var modified: Int64?
+    var lacksData: Bool = false
   }
 
-  /// Number of concurrent writes. Each waits for a disk or a network.
-  private static let writersMax = 8
+  private let store: BackupStore
+  private let isRepairing: Bool
+  private let reportProcessedBytes: (@Sendable (UInt64) -> Void)?
+  /// Nil if the process does not compare ranges.
+  private var cache: BackupRangeCache?
+  private var skipsRanges: Bool = false
+  private var verifiesOfferedPieces: Bool = false
+  private var pendingRanges: [PendingRange] = []
+  private var list: BackupPieceListBuilder = BackupPieceListBuilder()
+  private var lists: [BackupPiece] = []
+  private var byteCount: UInt64 = 0
+  /// Size of the pieces that the store did not have before this backup.
+  private(set) var newByteCount: UInt64 = 0
+
+  /// Number of concurrent operations on the store. Each waits for a disk or a network.
+  private static let operationsMax: Int = 16
+  /// The schema's limits.
+  private static let rangesPerResponseMax: Int = 256
+  private static let keyByteCounts: ClosedRange<Int> = 1...32
 
   /// - Parameters:
-  ///   - known: the pieces that are completely stored.
+  ///   - isRepairing: whether to want all ranges, and to read each stored piece before relying on it.
   ///   - progress: called with the number of bytes of the backup that were processed.
-  init(_ place: any BackupLocation, known: Set<Digest32>, progress: (@Sendable (UInt64) -> Void)?) {
-    self.location = place
+  init(_ store: BackupStore, isRepairing: Bool, progress: (@Sendable (UInt64) -> Void)?) {
+    self.store = store
+    self.isRepairing = isRepairing
     self.reportProcessedBytes = progress
-    self.state = Mutex(State(known: known))
   }
 
-  /// Size of the pieces that the store did not have before this backup.
-  var newByteCount: UInt64 { self.state.withLock { $0.newByteCount } }
+  func begin(_ header: Blocktree_V1_BackupHeader) async throws {
+    guard let digest = Digest32(bytes: header.domain) else { throw BlocktreeError.malformedAnswer("domain") }
+    let (location, domain) = (self.store.location, DomainID(digest: digest))
+    try await BackupStore.requireOtherCluster(location, isOutside: domain.description, generation: header.generation)
+    guard header.formatLevel > 0 else { return }
+    self.cache = try await BackupRangeCache(at: location, domain: domain, generation: header.generation)
+    let isLocal = try await location.storingCluster() == nil
+    // Below this level, skipped pieces must be read from the store. Over a network, that costs more than it saves.
+    self.skipsRanges = !self.isRepairing && (isLocal || header.formatLevel >= BackupFormat.outlineFormatLevel)
+    self.verifiesOfferedPieces = isLocal
+  }
 
-  /// Registers the next pieces of the backup, in order.
+  /// Registers the next ranges of the backup, in order.
+  ///
+  /// - Returns: for each range, whether the process must offer its piece.
+  func registerAndReportMissing(ranges messages: [Blocktree_V1_BackupRange]) async throws -> [Bool] {
+    guard let cache = self.cache, messages.count <= Self.rangesPerResponseMax else {
+      throw BlocktreeError.malformedAnswer("ranges")
+    }
+    try await self.listPendingRanges()
+    var ranges: [(PendingRange, BackupRangeCache.Entry?)] = []
+    for message in messages {
+      guard let digest = Digest32(bytes: message.digest), Self.keyByteCounts.contains(message.key.count) else {
+        throw BlocktreeError.malformedAnswer("ranges")
+      }
+      let range = PendingRange(key: Array(message.key), digest: digest)
+      ranges.append((range, self.skipsRanges ? try await cache.entry(key: range.key, digest: digest) : nil))
+    }
+    self.pendingRanges = try await Self.mapConcurrently(ranges) { range, entry in
+      guard let entry, let time = try await self.timeIfStored(entry.piece, verifyingIf: { $0 != entry.modified })
+      else { return range }
+      return PendingRange(key: range.key, digest: range.digest, piece: entry.piece, modified: time)
+    }
+    self.noteProcessed(self.pendingRanges.compactMap(\.piece))
+    return self.pendingRanges.map { $0.piece == nil }
+  }
+
+  /// Registers the next offered pieces of the backup, in order.
   ///
   /// - Returns: for each piece, whether its bytes are needed.
-  func registerAndReportMissing(_ pieces: [BackupPiece]) async throws -> [Bool] {
-    let (wanted, lists) = self.state.withLock { state in
-      var lists: [[UInt8]] = []
-      let wanted = pieces.map { piece in
-        if let list = state.list.add(piece) { lists.append(list) }
-        state.byteCount += UInt64(piece.byteCount)
-        return state.known.insert(piece.digest).inserted
+  func registerAndReportMissing(_ offer: [(piece: BackupPiece, lacksData: Bool)]) async throws -> [Bool] {
+    let verifies = self.isRepairing || self.verifiesOfferedPieces
+    let times = try await Self.mapConcurrently(offer) { try await self.timeIfStored($0.piece) { _ in verifies } }
+    for ((piece, lacksData), time) in zip(offer, times) {
+      if self.cache == nil {
+        try await self.write(list: self.list.add(piece))
+      } else if let index = self.pendingRanges.firstIndex(where: { $0.piece == nil }) {
+        self.pendingRanges[index].piece = piece
+        self.pendingRanges[index].modified = time
+        self.pendingRanges[index].lacksData = lacksData
+      } else {
+        throw BlocktreeError.malformedAnswer("offer")
       }
-      return (wanted, lists)
     }
-    for list in lists { try await self.write(list: list) }
-    self.reportProcessedBytes?(self.state.withLock { $0.byteCount })
-    return wanted
-  }
-
-  private func write(list: [UInt8]) async throws {
-    guard let piece = BackupPiece(of: list) else { return }
-    let isNew = self.state.withLock { state in
-      state.lists.append(piece)
-      return state.known.insert(piece.digest).inserted
-    }
-    if isNew { try await self.write([(piece, list)]) }
+    self.noteProcessed(offer.map(\.piece))
+    return times.map { $0 == nil }
   }
 
   /// Writes pieces that were needed.
   func write(_ pieces: [(BackupPiece, [UInt8])]) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { tasks in
-      for (index, (piece, bytes)) in pieces.enumerated() {
-        if index >= Self.writersMax { try await tasks.next() }
-        tasks.addTask { try await self.location.write(bytes, to: StoredBackup.relativePath(of: piece)) }
-      }
-      try await tasks.waitForAll()
-    }
-    self.state.withLock { $0.newByteCount += pieces.reduce(0) { $0 + UInt64($1.0.byteCount) } }
+    let location = self.store.location
+    _ = try await Self.mapConcurrently(pieces) { try await location.write($1, to: StoredBackup.relativePath(of: $0)) }
+    self.newByteCount += pieces.reduce(0) { $0 + UInt64($1.0.byteCount) }
   }
 
-  /// Ends the last list, and returns the pieces that contain the lists.
-  func finishLists() async throws -> [BackupPiece] {
-    if let last = self.state.withLock({ $0.list.finish() }) { try await self.write(list: last) }
-    return self.state.withLock { $0.lists }
+  /// Ends the last list, and returns the backup.
+  func finish(_ header: Blocktree_V1_BackupHeader, _ trailer: Blocktree_V1_BackupTrailer) async throws -> StoredBackup {
+    try await self.listPendingRanges()
+    // In a piece, four bytes of length precede each item.
+    guard self.byteCount == trailer.itemByteCount &+ 4 &* trailer.itemCount else { throw BackupFault.countsDiffer }
+    try await self.write(list: self.list.finish())
+    try await self.cache?.finish()
+    return try StoredBackup(header, self.lists, trailer)
+  }
+
+  private func noteProcessed(_ pieces: [BackupPiece]) {
+    self.byteCount += pieces.reduce(0) { $0 + UInt64($1.byteCount) }
+    self.reportProcessedBytes?(self.byteCount)
+  }
+
+  private func listPendingRanges() async throws {
+    let ranges = exchange(&self.pendingRanges, with: [])
+    let entries: [BackupRangeCache.Entry] = try await Self.mapConcurrently(ranges) { range in
+      guard let piece = range.piece else { throw BlocktreeError.malformedAnswer("offer") }
+      if let time = range.modified { return BackupRangeCache.Entry(piece: piece, modified: time) }
+      guard let time = try await self.timeIfStored(piece, verifyingIf: { _ in false }) else {
+        throw BlocktreeError.backupDamaged(self.store.path(of: piece), .truncated, at: 0)
+      }
+      return BackupRangeCache.Entry(piece: piece, modified: time)
+    }
+    for (range, entry) in zip(ranges, entries) {
+      try await self.write(list: self.list.add(entry.piece))
+      if !range.lacksData { try await self.cache?.add(entry, key: range.key, digest: range.digest) }
+    }
+  }
+
+  private func write(list: [UInt8]?) async throws {
+    guard let list, let piece = BackupPiece(of: list) else { return }
+    self.lists.append(piece)
+    if try await !self.store.verifyOrQuarantine(piece) { try await self.write([(piece, list)]) }
+  }
+
+  /// The modification time of a piece's file; nil if the piece is missing, or was found to be damaged.
+  ///
+  /// - Parameter isSuspect: gets that time, and says whether to read the piece although its size is right.
+  private nonisolated func timeIfStored(
+    _ piece: BackupPiece, verifyingIf isSuspect: (Int64) -> Bool
+  ) async throws -> Int64? {
+    guard let file = try await self.store.location.describe(StoredBackup.relativePath(of: piece)) else { return nil }
+    let time = file.modified.nanoseconds
+    if file.byteCount == UInt64(piece.byteCount), !isSuspect(time) { return time }
+    return try await self.store.verifyOrQuarantine(piece) ? time : nil
+  }
+
+  private static func mapConcurrently<Input: Sendable, Output: Sendable>(
+    _ inputs: [Input], _ transform: @escaping @Sendable (Input) async throws -> Output
+  ) async throws -> [Output] {
+    try await withThrowingTaskGroup(of: (index: Int, output: Output).self) { tasks in
+      var results: [(index: Int, output: Output)] = []
+      for (index, input) in inputs.enumerated() {
+        if index >= Self.operationsMax, let result = try await tasks.next() { results.append(result) }
+        tasks.addTask { (index, try await transform(input)) }
+      }
+      for try await result in tasks { results.append(result) }
+      return results.sorted { $0.index < $1.index }.map(\.output)
+    }
   }
 }

@@ -26,6 +26,8 @@ package struct BackupStore: Sendable {
     package let summary: BackupSummary
     /// Size of the pieces that the store did not have before this backup, at most the size of the backup's items.
     package let newByteCount: UInt64
+    /// Size of the sectors and tree nodes that the process has read; nil from earlier releases, which read all.
+    package fileprivate(set) var readByteCount: UInt64?
 
     /// - Parameter writtenByteCount: includes the lengths of items and the lists of pieces, unlike the summary.
     package init(id: String, summary: BackupSummary, writtenByteCount: UInt64) {
@@ -39,6 +41,8 @@ package struct BackupStore: Sendable {
   private static let markerFileName = "blocktree-backups"
   private static let format = "blocktree backups 1"
   private static let suffix = ".backup"
+  /// About this many names of pieces are in memory while backups are checked or removed.
+  package static let piecesPerPassMax: Int = 1 << 19
 
   private init(_ place: any BackupLocation) { self.location = place }
 
@@ -156,18 +160,38 @@ package struct BackupStore: Sendable {
   package func add(
     _ cluster: ClusterClient, progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> AddedBackup {
-    let sink = BackupSink(self.location, known: Set(try await self.pieces()), progress: progress)
-    let backup = try await cluster.backup(to: sink) { header in
-      guard let domain = Digest32(bytes: header.domain) else { throw BlocktreeError.malformedAnswer("domain") }
-      try await Self.requireOtherCluster(
-        self.location, isOutside: DomainID(digest: domain).description, generation: header.generation)
+    var sink = BackupSink(self, isRepairing: false, progress: progress)
+    var backup = try await cluster.backup(to: sink)
+    var writtenByteCount = await sink.newByteCount
+    if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupFormat.outlineFormatLevel {
+      do {
+        backup = try await self.addingItemDigest(to: backup)
+      } catch let error as BlocktreeError where error.reason == .backupDamaged || error.isDiskReadError {
+        sink = BackupSink(self, isRepairing: true, progress: nil)
+        backup = try await cluster.backup(to: sink)
+        writtenByteCount += await sink.newByteCount
+      }
     }
     // Write the backup's file only after all its pieces are durable.
     try await self.location.makeWritesDurable()
     let id = try await self.unusedID(backup.summary)
     try await self.location.write(try backup.encodedDescription(), to: id + Self.suffix)
     try await self.location.makeWritesDurable()
-    return AddedBackup(id: id, summary: backup.summary, writtenByteCount: sink.newByteCount)
+    var added = AddedBackup(id: id, summary: backup.summary, writtenByteCount: writtenByteCount)
+    if backup.trailer.hasReadByteCount { added.readByteCount = backup.trailer.readByteCount }
+    return added
+  }
+
+  /// Adds the digest of the whole items, without which earlier releases cannot restore a backup. Reads all pieces,
+  /// unless another backup has the same ones.
+  private func addingItemDigest(to backup: StoredBackup) async throws -> StoredBackup {
+    for case .success(let other) in try await self.listBackups().map(\.backup)
+    where other.listPieces == backup.listPieces && !other.hasOnlyOutlineDigest {
+      var trailer = backup.trailer
+      (trailer.sha256, trailer.outlineSha256) = (other.trailer.sha256, Data())
+      return try StoredBackup(backup.header, backup.listPieces, trailer)
+    }
+    return try await self.readItems(backup) { _ in }
   }
 
   /// Refuses a location that the cluster itself stores: the backups would be lost together with it, and each backup
@@ -201,15 +225,15 @@ package struct BackupStore: Sendable {
       .map { "\(StoredBackup.piecesFolder)/\($0)" }
   }
 
-  /// All stored pieces, whether or not a backup uses them.
-  private func pieces() async throws -> [Digest32] {
-    var digests: [Digest32] = []
-    for folder in try await self.pieceFolders() {
-      for name in try await self.location.list(folder) ?? [] {
-        if let digest = Digest32(hexadecimal: name) { digests.append(digest) }
-      }
+  /// Divides the pieces by the first byte of their digests, into passes of about `pieceCountMax`.
+  private func passes(pieceCountMax: Int) async throws -> [Range<Int>] {
+    // Digests are spread evenly, so one folder tells the size of all.
+    var countPerFolder = 1
+    if let folder = try await self.pieceFolders().first {
+      countPerFolder = max(try await self.location.list(folder)?.count ?? 0, 1)
     }
-    return digests
+    let width = min(max(pieceCountMax / countPerFolder, 1), 256)
+    return stride(from: 0, to: 256, by: width).map { $0..<$0 + width }
   }
 
   /// Writes a backup to one complete file, like ``ClusterClient/backup(toFile:progress:)``.
@@ -219,7 +243,7 @@ package struct BackupStore: Sendable {
     let file = try await AsyncBackupFileWriter(path)
     do {
       try await file.writeReturningTotalBytes(.with { $0.header = backup.header })
-      _ = try await self.readItems(backup) { items in
+      let verified = try await self.readItems(backup) { items in
         for item in items {
           var rest = item[...]
           while !rest.isEmpty {
@@ -234,7 +258,7 @@ package struct BackupStore: Sendable {
           }
         }
       }
-      try await file.writeReturningTotalBytes(.with { $0.trailer = backup.trailer })
+      try await file.writeReturningTotalBytes(.with { $0.trailer = verified.trailer })
       return try await file.finish()
     } catch {
       await file.discard()
@@ -243,9 +267,11 @@ package struct BackupStore: Sendable {
   }
 
   /// Reads a backup from start to end, and verifies all of it.
+  ///
+  /// - Returns: the backup with the digest of its whole items.
   package func readItems(
     _ backup: StoredBackup, _ body: (_ items: [[UInt8]]) async throws -> Void
-  ) async throws -> BackupSummary {
+  ) async throws -> StoredBackup {
     var reading = StoredBackupReader(backup)
     do {
       while let piece = try reading.pieceToRead() {
@@ -255,7 +281,7 @@ package struct BackupStore: Sendable {
     } catch let fault as BackupFault {
       throw BlocktreeError.backupDamaged(self.location.storePath, fault, at: 0)
     }
-    return backup.summary
+    return try StoredBackup(backup.header, backup.listPieces, reading.itemValidator.trailer ?? backup.trailer)
   }
 
   func readVerifiedBytes(_ piece: BackupPiece) async throws -> [UInt8] {
@@ -274,13 +300,6 @@ package struct BackupStore: Sendable {
 
   /// The path of a piece, for messages.
   func path(of piece: BackupPiece) -> String { "\(self.location.storePath)/\(StoredBackup.relativePath(of: piece))" }
-
-  /// All pieces that a backup needs, its lists first.
-  private func pieces(of backup: StoredBackup) async throws -> [BackupPiece] {
-    var pieces = backup.listPieces
-    for list in backup.listPieces { pieces += try await self.pieces(in: list) }
-    return pieces
-  }
 
   /// The pieces that a list names.
   func pieces(in list: BackupPiece) async throws -> [BackupPiece] {
@@ -302,31 +321,47 @@ package struct BackupStore: Sendable {
   }
 
   /// Removes backups, and then the pieces that no other backup needs. Call this inside ``withLock(_:)``.
-  package func remove(_ ids: [String]) async throws -> RemovalResult {
+  package func remove(_ ids: [String], piecesPerPassMax: Int = Self.piecesPerPassMax) async throws -> RemovalResult {
     for id in ids { try await self.location.remove(id + Self.suffix) }
     // Make the removals durable first: after a power loss, a removed backup could reappear without its pieces.
     try await self.location.makeWritesDurable()
     var removal = RemovalResult()
-    var needed = Set<Digest32>()
-    for entry in try await self.listBackups() {
-      do {
-        for piece in try await self.pieces(of: try entry.backup.get()) { needed.insert(piece.digest) }
-      } catch let error as BlocktreeError where error.reason == .backupDamaged {
-        removal.obstacles.append(entry.id)
-      }
-    }
-    if !removal.obstacles.isEmpty { return removal }
-    for folder in try await self.pieceFolders() {
-      try await self.location.removePartialFiles(in: folder)
-      for name in try await self.location.list(folder) ?? [] {
-        guard let digest = Digest32(hexadecimal: name), !needed.contains(digest) else { continue }
-        try await self.location.remove("\(folder)/\(name)")
-        removal.pieceCount += 1
+    let (backups, folders) = (try await self.listBackups(), try await self.pieceFolders())
+    for pass in try await self.passes(pieceCountMax: piecesPerPassMax) {
+      let needed = try await self.neededPieces(of: backups, in: pass, obstacles: &removal.obstacles)
+      if !removal.obstacles.isEmpty { return removal }
+      for folder in folders where Int(folder.suffix(2), radix: 16).map(pass.contains) == true {
+        try await self.location.removePartialFiles(in: folder)
+        for name in try await self.location.list(folder) ?? [] {
+          guard let digest = Digest32(hexadecimal: name), digest.isIn(pass), !needed.contains(digest) else { continue }
+          try await self.location.remove("\(folder)/\(name)")
+          removal.pieceCount += 1
+        }
       }
     }
     try await self.location.removePartialFiles(in: "")
     try await self.location.makeWritesDurable()
     return removal
+  }
+
+  /// The lists of these backups, and those of their pieces that belong to a pass.
+  private func neededPieces(
+    of backups: [BackupEntry], in pass: Range<Int>, obstacles: inout [String]
+  ) async throws -> Set<Digest32> {
+    var needed: Set<Digest32> = []
+    var readLists: Set<BackupPiece> = []
+    for entry in backups {
+      do {
+        for list in try entry.backup.get().listPieces where !readLists.contains(list) {
+          for piece in try await self.pieces(in: list) where piece.digest.isIn(pass) { needed.insert(piece.digest) }
+          needed.insert(list.digest)
+          readLists.insert(list)
+        }
+      } catch let error as BlocktreeError where error.reason == .backupDamaged {
+        obstacles.append(entry.id)
+      }
+    }
+    return needed
   }
 
   // MARK: Damage
@@ -347,48 +382,45 @@ package struct BackupStore: Sendable {
   ///
   /// - Parameter isReadOnly: whether to leave damaged pieces in place.
   package func checkAndQuarantine(
-    isReadOnly: Bool = false, progress: (@Sendable (UInt64) -> Void)? = nil
+    isReadOnly: Bool = false, piecesPerPassMax: Int = Self.piecesPerPassMax,
+    progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> Damage {
     var damage = Damage()
-    var known: [Digest32: Bool] = [:]
     var byteCount: UInt64 = 0
-    for entry in try await self.listBackups() {
-      guard case .success(let backup) = entry.backup else {
-        damage.backups.append(entry.id)
-        continue
-      }
-      var isWhole = true
-      func checkOnce(_ piece: BackupPiece) async throws {
-        if let found = known[piece.digest] {
-          isWhole = isWhole && found
-          return
-        }
-        let isSound = try await isReadOnly ? self.isIntact(piece) : self.verifyOrQuarantine(piece)
-        known[piece.digest] = isSound
-        byteCount += UInt64(piece.byteCount)
-        progress?(byteCount)
-        if !isSound {
-          damage.pieces.append(StoredBackup.relativePath(of: piece))
-          isWhole = false
-        }
-      }
-      for list in backup.listPieces {
-        try await checkOnce(list)
-        guard known[list.digest] == true else { continue }
+    func check(_ piece: BackupPiece) async throws -> Bool {
+      let isSound = try await isReadOnly ? self.isIntact(piece) : self.verifyOrQuarantine(piece)
+      byteCount += UInt64(piece.byteCount)
+      progress?(byteCount)
+      if !isSound { damage.pieces.append(StoredBackup.relativePath(of: piece)) }
+      return isSound
+    }
+    let backups = try await self.listBackups()
+    var lists: Set<BackupPiece> = []
+    for case .success(let backup) in backups.map(\.backup) { lists.formUnion(backup.listPieces) }
+    for list in lists where try await !check(list) { lists.remove(list) }
+    var wholeLists = lists
+    for pass in try await self.passes(pieceCountMax: piecesPerPassMax) {
+      var known: [Digest32: Bool] = [:]
+      for list in lists {
         let pieces: [BackupPiece]
         do { pieces = try await self.pieces(in: list) } catch let error as BlocktreeError
           where error.reason == .backupDamaged
         {
           // The digest matches, so the list was already invalid when it was written.
-          known[list.digest] = false
           damage.pieces.append(StoredBackup.relativePath(of: list))
-          isWhole = false
+          lists.remove(list)
+          wholeLists.remove(list)
           continue
         }
-        for piece in pieces { try await checkOnce(piece) }
+        for piece in pieces where piece.digest.isIn(pass) {
+          if known[piece.digest] == nil { known[piece.digest] = try await check(piece) }
+          if known[piece.digest] == false { wholeLists.remove(list) }
+        }
       }
-      if !isWhole { damage.backups.append(entry.id) }
     }
+    damage.pieces.sort()
+    damage.backups = backups.filter { (try? $0.backup.get())?.listPieces.allSatisfy(wholeLists.contains) != true }
+      .map(\.id)
     return damage
   }
 
@@ -403,7 +435,7 @@ package struct BackupStore: Sendable {
 
   /// Returns whether a piece is complete and unchanged. Moves a damaged piece away. Throws if the location itself
   /// cannot be read, for example because its disk is not connected: that is not damage.
-  private func verifyOrQuarantine(_ piece: BackupPiece) async throws -> Bool {
+  func verifyOrQuarantine(_ piece: BackupPiece) async throws -> Bool {
     let file = StoredBackup.relativePath(of: piece)
     let bytes: [UInt8]?
     do {
@@ -444,6 +476,8 @@ extension BackupStore.BackupEntry {
 }
 
 extension Digest32 {
+  fileprivate func isIn(_ pass: Range<Int>) -> Bool { pass.contains(self.withUnsafeBytes { Int($0[0]) }) }
+
   /// Nil unless the text has 64 hexadecimal digits.
   fileprivate init?(hexadecimal text: String) {
     let digits = Array(text.utf8)

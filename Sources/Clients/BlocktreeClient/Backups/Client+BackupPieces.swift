@@ -9,28 +9,22 @@ internal import Transport
 
 extension ClusterClient {
   /// Copies all data of the cluster to a sink, except pieces that the sink already has.
-  ///
-  /// - Parameter accept: called with the description of the backup, before anything is written.
-  func backup(
-    to sink: BackupSink, accept: @escaping @Sendable (Blocktree_V1_BackupHeader) async throws -> Void
-  ) async throws -> StoredBackup {
+  func backup(to sink: BackupSink) async throws -> StoredBackup {
     do {
-      return try await self.copyPieces(to: sink, accept: accept)
+      return try await self.copyPieces(to: sink)
     } catch let error as BlocktreeError where error.isUnknownCall {
       // Processes of earlier releases send all data.
-      return try await self.copyItems(to: sink, accept: accept)
+      return try await self.copyItems(to: sink)
     }
   }
 
-  private func copyPieces(
-    to sink: BackupSink, accept: @escaping @Sendable (Blocktree_V1_BackupHeader) async throws -> Void
-  ) async throws -> StoredBackup {
+  private func copyPieces(to sink: BackupSink) async throws -> StoredBackup {
     let hasBegun = Flag()
     return try await self.cluster.call(timeout: nil, isReplayable: { !hasBegun.isSet }) { connection, options in
       // This stream holds at most one answer, because the process waits for it before it offers more pieces.
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await connection.backups.backupPieces(options: options) { requests in
-        try await requests.write(.init())
+        try await requests.write(.with { $0.comparesRanges = true })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }
@@ -39,19 +33,21 @@ extension ClusterClient {
           throw BlocktreeError.malformedAnswer("header")
         }
         hasBegun.set()
-        try await accept(header)
+        try await sink.begin(header)
         var arriving = PieceAssembler()
         while let message = try await messages.next(isolation: #isolation) {
           if message.hasTrailer {
             guard arriving.isEmpty else { break }
-            let lists = try await sink.finishLists()
-            do { return try StoredBackup(header, lists, message.trailer) } catch let fault as BackupFault {
+            do { return try await sink.finish(header, message.trailer) } catch let fault as BackupFault {
               throw BlocktreeError.malformedAnswer(fault.rawValue)
             }
           }
-          if !message.offer.isEmpty {
+          if !message.ranges.isEmpty {
+            guard arriving.isEmpty else { break }
+            answer.yield(try await sink.registerAndReportMissing(ranges: message.ranges))
+          } else if !message.offer.isEmpty {
             let offer = try arriving.parseOffer(message.offer)
-            let wanted = try await sink.registerAndReportMissing(offer)
+            let wanted = try await sink.registerAndReportMissing(zip(offer, message.offer).map { ($0, $1.lacksData) })
             arriving.want(zip(offer, wanted).filter { $0.1 }.map(\.0))
             answer.yield(wanted)
           } else if let whole = try arriving.receiveUntilAllComplete(message.data) {
@@ -64,16 +60,16 @@ extension ClusterClient {
   }
 
   /// Makes the same backup with a process that does not support pieces.
-  private func copyItems(
-    to sink: BackupSink, accept: @escaping @Sendable (Blocktree_V1_BackupHeader) async throws -> Void
-  ) async throws -> StoredBackup {
+  private func copyItems(to sink: BackupSink) async throws -> StoredBackup {
     let hasBegun = Flag()
     return try await self.cluster.call(timeout: nil, isReplayable: { !hasBegun.isSet }) { connection, options in
       try await connection.backups.backup(.init(), options: options) { response in
         var (validator, cutter) = (BackupItemValidator(), BackupCutter())
         func add(_ bytes: [UInt8]) async throws {
           guard let piece = BackupPiece(of: bytes) else { return }
-          if try await sink.registerAndReportMissing([piece]) == [true] { try await sink.write([(piece, bytes)]) }
+          if try await sink.registerAndReportMissing([(piece, false)]) == [true] {
+            try await sink.write([(piece, bytes)])
+          }
         }
         for try await message in response.messages {
           let items: [[UInt8]]
@@ -82,7 +78,7 @@ extension ClusterClient {
           }
           if message.hasHeader {
             hasBegun.set()
-            try await accept(message.header)
+            try await sink.begin(message.header)
           }
           for item in items { for bytes in cutter.add(item) { try await add(bytes) } }
         }
@@ -90,7 +86,7 @@ extension ClusterClient {
           throw BlocktreeError.malformedAnswer(BackupFault.truncated.rawValue)
         }
         if let bytes = cutter.finish() { try await add(bytes) }
-        return try StoredBackup(header, try await sink.finishLists(), trailer)
+        return try await sink.finish(header, trailer)
       }
     }
   }

@@ -31,6 +31,10 @@ package struct DomainBackupLocation: BackupLocation {
     }
   }
 
+  package func describe(_ file: String) async throws -> (byteCount: UInt64, modified: Timestamp)? {
+    try await Self.unlessMissing { try await self.client.stat(self.path(file)) }.map { ($0.size, $0.modified) }
+  }
+
   package func readWhole(_ file: String, limit: Int) async throws -> [UInt8]? {
     let path = self.path(file)
     do {

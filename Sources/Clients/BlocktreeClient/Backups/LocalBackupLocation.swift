@@ -35,6 +35,15 @@ package final class LocalBackupLocation: BackupLocation {
     return names
   }
 
+  package func describe(_ file: String) async throws -> (byteCount: UInt64, modified: Timestamp)? {
+    let path = self.path(file)
+    guard let found = try await Self.unlessMissing({ try LocalFile.describe(path) }) else { return nil }
+    // The caller relies on this file, but an interrupted run may not have made its name or its folder's name durable.
+    let folder = LocalFile.split(path).directory
+    self.unsyncedFolders.withLock { $0.formUnion([folder, LocalFile.split(folder).directory]) }
+    return (found.size, found.modified)
+  }
+
   package func readWhole(_ file: String, limit: Int) async throws -> [UInt8]? {
     let path = self.path(file)
     return try await Self.unlessMissing {

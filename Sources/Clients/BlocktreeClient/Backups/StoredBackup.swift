@@ -4,7 +4,7 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 package import Inodes
 internal import SwiftProtobuf
-package import Trust
+internal import Trust
 
 /// A backup in a store: its description, and the pieces that it consists of. The pieces are separate files, which other
 /// backups can share. See the article "Backups".
@@ -14,8 +14,8 @@ package struct StoredBackup: Sendable {
   package let listPieces: [BackupPiece]
   let trailer: Blocktree_V1_BackupTrailer
   package let summary: BackupSummary
-  /// SHA-256 over the bytes of all items, as computed by the process.
-  package var itemDigest: Digest32? { Digest32(bytes: self.trailer.sha256) }
+  /// Whether the process has skipped ranges, and so could not compute the digest of the whole items.
+  var hasOnlyOutlineDigest: Bool { !self.trailer.outlineSha256.isEmpty }
 
   /// The folder that contains the pieces.
   package static let piecesFolder = "pieces"
@@ -30,8 +30,10 @@ package struct StoredBackup: Sendable {
   }
 
   /// 64 hexadecimal digits.
-  package static func fileName(of piece: BackupPiece) -> String {
-    piece.digest.bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+  package static func fileName(of piece: BackupPiece) -> String { self.hexadecimal(piece.digest.bytes) }
+
+  static func hexadecimal(_ bytes: [UInt8]) -> String {
+    bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
   }
 
   init(_ header: Blocktree_V1_BackupHeader, _ lists: [BackupPiece], _ trailer: Blocktree_V1_BackupTrailer) throws {
@@ -76,7 +78,8 @@ package struct StoredBackup: Sendable {
   }
 
   package func encodedDescription() throws -> [UInt8] {
-    var bytes = BackupFormat.beginning(BackupFormat.storeFileVersion)
+    let version = self.hasOnlyOutlineDigest ? BackupFormat.outlineFileVersion : BackupFormat.storeFileVersion
+    var bytes = BackupFormat.beginning(version)
     var previousDigest = Digest32(sha256: bytes)
     func add(_ message: Blocktree_V1_BackupPiecesResponse) throws {
       bytes += BackupFormat.encodePart(try message.serializedBytes(), after: &previousDigest)
@@ -101,9 +104,9 @@ package struct StoredBackup: Sendable {
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
     mutating func readMagicAndVersion() throws(BackupFault) {
-      let beginning = BackupFormat.beginning(BackupFormat.storeFileVersion)
+      let beginning = Array(self.bytes.prefix(BackupFormat.beginning().count))
       guard self.bytes.starts(with: BackupFormat.magic) else { throw .notABackup }
-      guard self.bytes.starts(with: beginning) else { throw .newerFormat }
+      guard BackupFormat.isStoreFileBeginning(beginning) else { throw .newerFormat }
       self.offset = beginning.count
       self.previousDigest = Digest32(sha256: beginning)
     }

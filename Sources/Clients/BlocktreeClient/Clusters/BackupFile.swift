@@ -15,12 +15,21 @@ enum BackupFormat {
   static let completeFileVersion: UInt32 = 1
   /// Version of a file in a backup store: the data is in separate files beside it.
   static let storeFileVersion: UInt32 = 2
+  /// Version of a file in a backup store whose trailer has only the digest of the items' outlines.
+  static let outlineFileVersion: UInt32 = 3
+  /// The format level of a cluster from which no release that can restore it needs the digest of whole items.
+  static let outlineFormatLevel: UInt32 = 3
   /// The maximum number of bytes in one message.
   static let messageByteCountMax = 256 << 10
 
   /// The first bytes of a file.
   static func beginning(_ version: UInt32 = Self.completeFileVersion) -> [UInt8] {
     self.magic + withUnsafeBytes(of: version.littleEndian, Array.init)
+  }
+
+  /// Whether these are the first bytes of a file in a backup store.
+  static func isStoreFileBeginning(_ bytes: [UInt8]?) -> Bool {
+    bytes == self.beginning(self.storeFileVersion) || bytes == self.beginning(self.outlineFileVersion)
   }
 
   /// Encodes a message for the file: length, message and digest. Updates `former` to that digest.
@@ -232,7 +241,7 @@ package final class BackupFileReader {
       throw BlocktreeError.backupDamaged(path, .notABackup, at: 0)
     }
     guard let version = try self.bytes(4) else { throw BlocktreeError.backupDamaged(path, .truncated, at: 8) }
-    if magic + version == BackupFormat.beginning(BackupFormat.storeFileVersion) {
+    if BackupFormat.isStoreFileBeginning(magic + version) {
       guard path != "-" else {
         throw BlocktreeError(
           code: .failedPrecondition, reason: .localFile,

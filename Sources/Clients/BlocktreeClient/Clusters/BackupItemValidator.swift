@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import Inodes
 internal import SwiftProtobuf
 internal import Trust
 
@@ -51,12 +52,13 @@ public enum BackupFault: String, Error, Hashable, Sendable {
 /// Checksums inside items are not verified, because the checksum of the whole backup covers them.
 struct BackupItemValidator: Sendable {
   private(set) var header: Blocktree_V1_BackupHeader?
-  /// Set once the backup is complete.
+  /// Set once the backup is complete. It always has the digest of the whole items.
   private(set) var trailer: Blocktree_V1_BackupTrailer?
   private(set) var totalItemByteCount: UInt64 = 0
   private var itemCount: UInt64 = 0
   private var receivedCounts = BackupItemCounts()
   private var digest = RunningDigest()
+  private var outlineDigest: RunningDigest = RunningDigest()
   /// The start of an item that has not fully arrived.
   private var partialItem: [UInt8] = []
   /// The number of bytes that `partialItem` still lacks.
@@ -136,6 +138,7 @@ struct BackupItemValidator: Sendable {
     self.receivedCounts.count(item)
     if item.storedDataKind == .end { self.expectedCounts = item.statedBackupTotals }
     self.digest.update(bytes)
+    self.outlineDigest.update(BackupPiece.outline(of: bytes))
     self.itemCount += 1
     self.totalItemByteCount += UInt64(bytes.count)
   }
@@ -146,6 +149,11 @@ struct BackupItemValidator: Sendable {
       BackupItemCounts(trailer) == self.receivedCounts,
       trailer.itemCount == self.itemCount, trailer.itemByteCount == self.totalItemByteCount
     else { throw .countsDiffer }
+    var trailer = trailer
+    if trailer.sha256.isEmpty, Digest32(bytes: trailer.outlineSha256) == self.outlineDigest.digest {
+      // The process has not read all blocks. The digests of the pieces cover their bytes.
+      (trailer.sha256, trailer.outlineSha256) = (Data(self.digest.digest.bytes), Data())
+    }
     guard Digest32(bytes: trailer.sha256) == self.digest.digest else { throw .digestWrong }
     self.trailer = trailer
   }

@@ -44,8 +44,7 @@ package struct ReadableBackup: Sendable {
   /// - Throws: as ``all(at:)``.
   package static func singleFile(at location: any BackupLocation) async throws -> ReadableBackup? {
     guard let (folder, name, byteCount) = try await location.asFile() else { return nil }
-    let storedBeginning = BackupFormat.beginning(BackupFormat.storeFileVersion)
-    if try await folder.read(name, at: 0, count: storedBeginning.count) == storedBeginning,
+    if BackupFormat.isStoreFileBeginning(try await folder.read(name, at: 0, count: BackupFormat.beginning().count)),
       let bytes = try await folder.readWhole(name, limit: StoredBackup.descriptionFileByteCountMax)
     {
       let store = try await BackupStore.open(folder)

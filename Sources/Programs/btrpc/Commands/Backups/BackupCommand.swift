@@ -56,6 +56,8 @@ struct BackupCreate: ClientCommand {
     var records: UInt64
     var bytes: UInt64
     var newBytes: UInt64
+    /// The bytes of sectors and tree nodes that the process has read; nil if it does not tell.
+    var readBytes: UInt64?
     var mayBeStale: Bool
     /// The ids of files that lack data, because no process had it any more; nil if the backup is whole.
     var damagedFiles: [String]?
@@ -87,7 +89,7 @@ struct BackupCreate: ClientCommand {
       return try JSONOutput.print(
         Report(
           id: made.id, records: summary.recordCount, bytes: summary.itemByteCount, newBytes: made.newByteCount,
-          mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary)))
+          readBytes: made.readByteCount, mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary)))
     }
     try CommandOutput.printLine(
       Terminal.escaped(
@@ -201,7 +203,7 @@ struct BackupVerify: AsyncParsableCommand {
     discussion: """
       Reads all stored data once. Then it restores the last backup, or the one that you name, into a temporary \
       directory, and compares the result with what the cluster had. 'btrpc doctor' reports a failed trial. No process \
-      needs to run.
+      needs to run. The trial checks sectors without keeping them, so it needs room only for the index.
 
       Damaged pieces are set aside, so that the next backup stores them again if the cluster still has them. That \
       repairs all backups that need these pieces. On a read-only target, damage is only reported.
@@ -216,7 +218,7 @@ struct BackupVerify: AsyncParsableCommand {
   var id: String?
 
   @Option(
-    help: ArgumentHelp("A directory with enough room to restore it (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
+    help: ArgumentHelp("A directory with room for its index (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
     completion: .directory)
   var temporary: String?
 

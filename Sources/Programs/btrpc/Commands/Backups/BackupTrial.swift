@@ -3,18 +3,21 @@
 internal import Trees
 internal import BlocktreeClient
 internal import Foundation
+internal import Inodes
 internal import SectorStore
 internal import Trust
 
-/// Restores a backup into a temporary directory, as `btnode restore` would, reads all of it, and compares it with the
-/// cluster's data at the time of the backup.
+/// Restores a backup into a temporary directory, as `btnode restore` would, opens the store, and compares it with the
+/// cluster's data at the time of the backup. Blocks are verified and then discarded, so only the index needs room.
 struct BackupTrial: Sendable {
   let store: BackupStore
   /// An existing directory. The restored store is removed at the end.
   let directory: String
 
-  /// Additional space that a store needs besides its contents, in bytes.
-  private static let storeOverheadByteCount: UInt64 = 256 << 20
+  /// Space that the store needs besides the rows of its index, in bytes.
+  private static let storeOverheadByteCount: UInt64 = 16 << 20
+  /// Typical space for a record, and for a group of blocks, in the index.
+  private static let rowByteCount: UInt64 = 1 << 10
 
   /// `$TMPDIR`, or the standard directory for large temporary files.
   static var defaultDirectory: String {
@@ -26,18 +29,23 @@ struct BackupTrial: Sendable {
   func run(_ backup: StoredBackup) async throws {
     let summary = backup.summary
     // Only the restore shows whether the backup really has this size, so it can be any number.
-    let byteCount = min(summary.itemByteCount, 1 << 60)
+    let rowCount = min(summary.recordCount, 1 << 48) + min(summary.groupCount, 1 << 48)
     let temporary = try await LocalFile.onThread {
       TrialDirectory.removeAbandoned(in: self.directory)
-      try self.requireRoom(byteCount + byteCount / 8 + Self.storeOverheadByteCount)
+      try self.requireRoom(rowCount * Self.rowByteCount + Self.storeOverheadByteCount)
       return try TrialDirectory(in: self.directory)
     }
     defer { temporary.remove() }
     let place = temporary.storePath
+    var configuration = StoreConfiguration(generation: summary.generation, sectorSize: summary.sectorSize)
+    // This store takes no changes, so it needs no space in advance.
+    (configuration.diskReserveBytes, configuration.logSegmentBytes) = (0, 1 << 20)
+    configuration.checkpointThresholdBytes = 4 << 20
+    let files = BlockDiscardingFiles(store: place)
     do {
-      let lostGroups = try await self.restoreReturningLostGroups(backup, to: place)
-      let digest = try await Self.contentDigest(of: place, lostGroups: lostGroups)
-      guard digest == backup.itemDigest else {
+      let expected = try await self.restore(backup, to: place, configuration, files)
+      let digest = try await Self.outlineDigest(of: place, configuration, files, without: expected.lostItems)
+      guard digest == expected.outlineDigest else {
         throw Mismatch(
           reason: "the restored data differs from what was stored")
       }
@@ -67,46 +75,54 @@ struct BackupTrial: Sendable {
     }
   }
 
-  /// - Returns: the groups of which blocks were lost before the backup.
-  private func restoreReturningLostGroups(
-    _ backup: StoredBackup, to storePath: String
-  ) async throws -> Set<BlockGroupKey> {
+  /// - Returns: the items of which blocks were lost before the backup, and the digest of all others. The index has the
+  ///   checksum of a lost block, but the item has that of its placeholder.
+  private func restore(
+    _ backup: StoredBackup, to storePath: String, _ configuration: StoreConfiguration, _ files: any FileLayer
+  ) async throws -> (lostItems: Set<SnapshotCursor>, outlineDigest: Digest32) {
     let summary = backup.summary
-    let configuration = StoreConfiguration(generation: summary.generation, sectorSize: summary.sectorSize)
     let snapshot = try await LocalFile.onThread {
       try StoreFromSnapshotBuilder.beginOrResume(
-        at: storePath, configuration, index: LogIndex(summary.index), term: summary.term)
+        at: storePath, configuration, index: LogIndex(summary.index), term: summary.term, files: files)
     }
     defer { snapshot.releaseDirectory() }
-    var lostGroups: Set<BlockGroupKey> = []
+    var lostItems: Set<SnapshotCursor> = []
+    var digest = RunningDigest()
     _ = try await self.store.readItems(backup) { encoded in
-      let lost = try await LocalFile.onThread {
+      let items = try await LocalFile.onThread {
         let items = try encoded.map { bytes in
           guard let item = SnapshotItem(encoded: bytes) else { throw Mismatch(reason: "an item is damaged") }
           return item
         }
         try snapshot.add(items)
-        return items.compactMap(\.groupWithLostBlocks)
+        return items
       }
-      lostGroups.formUnion(lost)
+      for (item, bytes) in zip(items, encoded) {
+        if item.groupWithLostBlocks == nil {
+          digest.update(BackupPiece.outline(of: bytes))
+        } else {
+          lostItems.insert(item.cursor)
+        }
+      }
     }
     try await LocalFile.onThread { try snapshot.finish(hardState: LogTermAndVote(term: summary.term)) }
-    return lostGroups
+    return (lostItems, digest.digest)
   }
 
-  private static func contentDigest(of storePath: String, lostGroups: Set<BlockGroupKey>) async throws -> Digest32 {
-    let store = try await LocalFile.onThread { try SectorStore.open(at: storePath) }
+  private static func outlineDigest(
+    of storePath: String, _ configuration: StoreConfiguration, _ files: any FileLayer,
+    without lostItems: Set<SnapshotCursor>
+  ) async throws -> Digest32 {
+    let store = try await LocalFile.onThread { try SectorStore.open(at: storePath, configuration, files: files) }
     do {
       let snapshot = try await store.snapshot()
       let digest = try await LocalFile.onThread {
         defer { snapshot.close() }
         var digest = RunningDigest()
-        var cursor: SnapshotCursor?
-        repeat {
-          let page = try snapshot.items(after: cursor, byteCountMax: 1 << 20, lostGroups: lostGroups)
-          for item in page.items { digest.update(item.encoded()) }
-          cursor = page.next
-        } while cursor != nil
+        try SnapshotOutline.forEach(in: snapshot, after: nil) { outline in
+          if !lostItems.contains(outline.item.cursor) { digest.update(outline.item.encoded()) }
+          return true
+        }
         return digest.digest
       }
       try await store.close()
