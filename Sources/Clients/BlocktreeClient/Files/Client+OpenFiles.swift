@@ -56,12 +56,12 @@ extension Client {
   ///     permissions have changed.
   package func open(
     _ place: PathAndFileID, writes: Bool, creating mode: FileMode? = nil, unix: UnixAttributes? = nil,
-    isExclusive: Bool = false, after former: OpenFile? = nil
+    isExclusive: Bool = false, reservesIDs: Bool = false, after former: OpenFile? = nil
   ) async throws -> OpenFile {
     try await Task(executorPreference: self.core.executor) {
       let file = try await self.openFile(
         place.description, at: place, writes: writes, creating: mode?.rawValue, unix: unix,
-        isExclusive: isExclusive, after: former, owner: nil)
+        isExclusive: isExclusive, reservesIDs: reservesIDs, after: former, owner: nil)
       if isExclusive { try await self.requireCreated(file) }
       self.core.shared.leaseRenewer.add(file)
       return file
@@ -96,7 +96,7 @@ extension Client {
 
   private func openFile(
     _ path: String, at place: PathAndFileID? = nil, writes: Bool, creating mode: UInt16?, unix: UnixAttributes? = nil,
-    isExclusive: Bool = false, after former: OpenFile? = nil, owner: String?
+    isExclusive: Bool = false, reservesIDs: Bool = false, after former: OpenFile? = nil, owner: String?
   ) async throws -> OpenFile {
     var named = Blocktree_V1_OpenFileRequest()
     named.path = try self.treePath(path)
@@ -117,6 +117,7 @@ extension Client {
       request.mode = UInt32(mode)
       if mode == 0 { request.exactMode = 0 }
       request.exclusive = isExclusive
+      request.reservesIds = reservesIDs
       if let unix { request.unix = unix.message }
       let (creation, cluster) = (request, attempt.cluster)
       return try await attempt.callWithOperationID(isRepeatable: { $0 != nil || !isExclusive }) {

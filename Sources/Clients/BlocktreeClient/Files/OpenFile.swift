@@ -45,6 +45,8 @@ public final class OpenFile: Sendable {
   public let info: FileInfo
   /// Whether opening created the file.
   public let wasMade: Bool
+  /// The ids that the process has reserved for prepared files, if the opening asked for that.
+  package let reservedIDs: [FileID]
   /// Whether the process accepts a write before it has answered the previous one.
   private let acceptsPipelinedWrites: Bool
   /// The path of the process that holds the file open.
@@ -69,6 +71,7 @@ public final class OpenFile: Sendable {
     self.process = (try? ActorAddressParser.process(of: response.openFile)) ?? ""
     self.info = try FileInfo(response.info)
     self.wasMade = response.wasMade
+    self.reservedIDs = response.reservedIDs
     self.acceptsPipelinedWrites = response.ordersWrites
     self.client = client
     self.cluster = cluster

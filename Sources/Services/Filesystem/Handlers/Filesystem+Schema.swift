@@ -48,6 +48,9 @@ extension OperationContext {
     if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
     self.defaultSecondsInTrash = header.keptSeconds
     self.isFirstAttempt = header.isFirstAttempt
+    guard header.hasPrepared else { return }
+    guard header.writeMode == .create else { throw .invalid(field: "prepared") }
+    self.preparedFile = try PreparedFile(header.prepared)
   }
 }
 
@@ -92,7 +95,7 @@ extension Blocktree_V1_WriteHeader {
   }
 
   /// Whether the file replaces the name itself, instead of following a symbolic link.
-  var replacesSymbolicLink: Bool { self.writeMode == .copy && self.takesName }
+  var replacesSymbolicLink: Bool { self.writeMode == .copy && self.takesName || self.hasPrepared }
 
   /// The modification time to set; nil for none.
   var requestedModificationTime: Int128? {

@@ -45,6 +45,12 @@ extension FilesystemServiceHandler {
       $0.holder = Data(opened.holder.bytes)
       $0.ordersWrites = true
       $0.proof = Data(opened.proof)
+      guard request.reservesIds, opened.wasMade, let principal = caller.path,
+        let numbers = self.filesystem.numbers.reserve(in: opened.info.fileID.generation, for: principal)
+      else { return }
+      $0.firstReservedID.generation = opened.info.fileID.generation.rawValue
+      $0.firstReservedID.inode = numbers.lowerBound
+      $0.reservedIDCount = UInt32(numbers.count)
     }
   }
 

@@ -44,7 +44,9 @@ extension Edit {
     try await self.requireSameName(upload.parent, upload.parentName)
     let owner = try upload.request.writingPrincipal()
     let parentRules = try self.originalRecord(of: upload.parent).attributes.part.rules
-    var rules = AccessRules(owner: owner, group: parentRules.group, mode: upload.mode)
+    let prepared: PreparedFile? = upload.request.preparedFile
+    var rules = AccessRules(
+      owner: owner, group: prepared?.group ?? parentRules.group, mode: prepared?.mode ?? upload.mode)
     var extendedAttributes = ExtendedAttributes()
     extendedAttributes.unix = try self.newFileUnixAttributes(upload.unix, .file, in: upload.parent)
     var readcaps: [Readcap] = []
@@ -111,6 +113,7 @@ extension Edit {
       attributes.actingFor = acting
       attributes.extendedAttributes = try extendedAttributes.sealed(
         with: SectorCipher(key: upload.key, contentID: change.content.stableContentID))
+      if let accessed = upload.request.preparedFile?.accessed { attributes.explicitAccessTime = accessed }
       if let modified = upload.modificationTime {
         attributes.explicitModificationTime = modified
         attributes.explicitTimeContentVersion = version

@@ -32,7 +32,7 @@ package struct Uploads: Sendable {
           to: place, parent, mustBeNew: mustBeNew, takesName: takesName, replaced: replaced, request),
         let volume = try await self.core.volumeForChildrenIfPresent(of: parent)
       else { return nil }
-      let fileID = try await self.core.numbers.next(in: volume)
+      let fileID = try await self.core.numbers.next(in: volume, for: request)
       let content = ContentPart(
         fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
         modified: self.core.now())

@@ -27,6 +27,8 @@ package struct OperationContext: Sendable {
   package var deletesVersions: Bool = false
   /// An item in the trash that uploads with this context must not displace, because it is being restored.
   package var protectedFile: FileID?
+  /// The id and attributes of the file that the request creates.
+  var preparedFile: PreparedFile?
 
   package init(caller: CallerIdentity, operation: OperationID? = nil) {
     self.caller = caller

@@ -3,6 +3,7 @@
 internal import Inodes
 internal import Sectors
 private import Synchronization
+internal import Trust
 
 /// Hands out inode numbers from ranges that were reserved at a cluster. Numbers that are left when the process ends
 /// stay unused.
@@ -10,6 +11,7 @@ final class InodeNumberAllocator: Sendable {
   private let reservedNumbers = Mutex<[Generation: Range<UInt64>]>([:])
   /// One queue for each generation, so that a slow cluster does not delay others.
   private let reservationQueues = Mutex<[Generation: BatchingQueue<Never, Never>]>([:])
+  private let clientReservations: Mutex<FileIDReservations> = Mutex(FileIDReservations())
 
   private static let numbersPerReservation: UInt32 = 4_096
 
@@ -36,6 +38,27 @@ final class InodeNumberAllocator: Sendable {
       }
       do { try result.get() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
     }
+  }
+
+  /// The id for the new file of a request: the prepared one if it is reserved for the caller, otherwise the next one.
+  func next(in volume: any Volume, for request: OperationContext) async throws(FilesystemError) -> FileID {
+    if let file = request.preparedFile?.fileID, file.generation == volume.generation,
+      let principal = request.caller.path, self.clientReservations.withLock({ $0.take(file, for: principal) })
+    {
+      return file
+    }
+    return try await self.next(in: volume)
+  }
+
+  /// Reserves some of the numbers that this process has left for a client; nil if it has none.
+  func reserve(in generation: Generation, for principal: TreePath) -> Range<UInt64>? {
+    let numbers: Range<UInt64>? = self.reservedNumbers.withLock { blocks in
+      guard let block = blocks[generation], !block.isEmpty else { return nil }
+      blocks[generation] = block.dropFirst(FileIDReservations.idsPerReservationMax)
+      return block.prefix(FileIDReservations.idsPerReservationMax)
+    }
+    if let numbers { self.clientReservations.withLock { $0.add(numbers, in: generation, for: principal) } }
+    return numbers
   }
 
   private func take(_ generation: Generation) -> UInt64? {
