@@ -38,6 +38,9 @@ package struct DomainMount: Sendable {
   package var allowsSymbolicLinks = true
   /// Whether `close` returns before the written data is stored.
   package var closesBeforeStoring = false
+  /// Whether new small files are stored later, many in one commit. Implies ``closesBeforeStoring``. Only for a mount
+  /// without ``cacheTime``, ``offline`` and ``decryptsLocally``.
+  package var defersNewFiles: Bool = false
   /// How to copy the files to this machine, for times without a connection; nil for no copies. Must be nil with
   /// ``decryptsLocally``.
   package var offline: OfflineMountOptions?
@@ -81,7 +84,7 @@ package struct DomainMount: Sendable {
       isReadOnly: options.isReadOnly, cacheTime: self.cacheTime, cacheSize: self.cacheSize)
     (treeOptions.storesLocalOwners, treeOptions.obeysSetID) = (self.storesLocalOwners, self.obeysSetID)
     treeOptions.decryptsLocally = self.decryptsLocally
-    treeOptions.closesBeforeStoring = self.closesBeforeStoring
+    treeOptions.closesBeforeStoring = self.closesBeforeStoring || self.defersNewFiles
     if !treeOptions.isReadOnly {
       // While other folders show the same files, a program may overwrite a file with itself, and lose its contents. So
       // use the trash.
@@ -113,11 +116,15 @@ package struct DomainMount: Sendable {
     let device = try await FUSEMount.make(at: self.mountPoint, options)
     let usesLeases = self.usesLeases && self.cacheTime == .zero && caller != .anonymous
     let leases = usesLeases ? MountLeases(client, root: self.root, self.cacheSize, backgroundWork) : nil
-    let filesystem = MountedTree(
-      ClientTree(client, backgroundWork, leases: leases), treeOptions, backgroundWork, kernelCache: device,
-      tellKernel: { await device.notifyOnThreadPool($0) }, note: note
-    )
-    try await self.run(filesystem, backgroundWork, device, client, ready)
+    func serve(_ tree: some DomainTree) async throws {
+      let filesystem = MountedTree(
+        tree, treeOptions, backgroundWork, kernelCache: device, tellKernel: { await device.notifyOnThreadPool($0) },
+        note: note)
+      try await self.run(filesystem, backgroundWork, device, client, ready)
+    }
+    let tree = ClientTree(client, backgroundWork, leases: leases)
+    guard self.defersNewFiles else { return try await serve(tree) }
+    try await serve(DeferringTree(tree, treeOptions, backgroundWork, log: note))
   }
 
   /// Serves the folder, and then finishes the work that programs have started.

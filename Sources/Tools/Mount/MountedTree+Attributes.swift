@@ -29,7 +29,7 @@ extension MountedTree {
     if let leases = self.tree.leases, let file = self.state.withLock({ $0.nodes.file(node) }),
       let info = leases.cachedInfo(of: file)
     {
-      return info
+      return self.tree.deferredChanges?.shown(info) ?? info
     }
     var isNameless = false
     // Try each known name, even if the file is open, because such lookups can share a batch.

@@ -68,7 +68,7 @@ extension MountedTree {
     if let directory = self.reference(to: node),
       let entries = self.tree.leases?.withCache({ $0.entries(of: directory, at: $1) })
     {
-      return OpenDirectoryListing(entries)
+      return OpenDirectoryListing(self.tree.deferredChanges.map { entries.map($0.shown) } ?? entries)
     }
     return try await self.requestListing(of: node)
   }

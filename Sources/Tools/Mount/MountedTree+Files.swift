@@ -12,8 +12,9 @@ extension MountedTree {
   func create(_ place: EntryName, mode: UInt32, _ unix: UnixAttributes?, flags: Int32) async throws -> FUSEReply {
     let path = try self.path(of: place)
     let mode = self.modeInDomain(mode, isDirectory: false)
-    let creation = FileCreation(
+    var creation = FileCreation(
       mode: self.modeUntilGroupKnown(mode, in: place.directory), unix: unix, isExclusive: flags & O_EXCL != 0)
+    creation.mayBeDeferred = flags & (O_EXCL | O_TRUNC) != 0 && flags & (O_APPEND | O_DSYNC) == 0
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.waitForWrites(node) }
     let asked = ContinuousClock.now
     let file: Tree.File
@@ -295,6 +296,9 @@ extension MountedTree {
     self.backgroundWork.start {
       // Until everything is stored, the file counts as open, so that other requests wait for it.
       let failure = await self.failureAfterStoring(opening)
+      if let failure, let changes = self.tree.deferredChanges, let path = try? self.path(of: node) {
+        changes.withLosses { $0.record(MountErrno(late: failure), at: path) }
+      }
       await self.restoreFormerContent(opening)
       self.state.withLock { state in
         if self.options.closesBeforeStoring, let failure, let file = state.nodes.file(node) {

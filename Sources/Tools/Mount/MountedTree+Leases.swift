@@ -21,7 +21,9 @@ extension MountedTree {
   /// The result of a lookup if a lease covers it: a description, or nil if the name does not exist.
   func leasedInfo(at place: EntryName) -> FileInfo?? {
     guard let leases = self.tree.leases, let directory = self.reference(to: place.directory) else { return nil }
-    return leases.cachedInfo(of: place.name, in: directory)
+    guard let changes = self.tree.deferredChanges else { return leases.cachedInfo(of: place.name, in: directory) }
+    if let info = changes.info(named: .init(directory: directory, name: place.name)) { return info }
+    return leases.cachedInfo(of: place.name, in: directory).map { $0.map(changes.shown) }
   }
 
   /// The entry of a name if a lease covers it, and nothing else is needed for the answer.

@@ -245,6 +245,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
     if self.options.isReadOnly, operation.changesSomething { throw MountErrno(EROFS) }
     try self.refuseSelfReplacement(from: request)
+    try await DeferralBarrier(self)?.wait(before: request)
     switch operation {
     case .lookup(let name): return .entry(try await self.lookUp(self.entryName(name, in: node)))
     case .create(let name, let mode, let flags, _):
@@ -288,7 +289,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       self.storeListing(nil, handle)
       self.state.withLock { $0.directoryNodes[handle] = nil }
       return .done
-    // Changes of names are already durable when they are answered.
+    // Changes of names are already durable when they are answered, or after the barrier.
     case .fsyncdir: return .done
     case .getxattr(let name): return try await self.extendedAttribute(name, of: node, by: thread)
     case .listxattr: return try await self.extendedAttributeNames(of: node, by: thread)

@@ -31,6 +31,7 @@ struct FstabMountTests {
       (["/a", "/b", "-o", "no_leases"], ["--no-leases", "--", "/a", "/b"]),
       (["/a b", "/c", "-o", #"profile="/d,e/=f",,ro"#], ["--profile=/d,e/=f", "--read-only", "--", "/a b", "/c"]),
       (["/a", "/b", "-o", "suid,dev"], ["--", "/a", "/b"]),
+      (["/a", "/b", "-o", "defer"], ["--defer", "--", "/a", "/b"]),
       (["/a", "/b", "-o", "async_close"], ["--async", "--", "/a", "/b"]),
       (["/a", "/b", "-o", "noexec,nosymfollow"], ["--noexec", "--nosymfollow", "--", "/a", "/b"]),
       (["/a", "/b", "-o", "noexec,nosymfollow,exec,symfollow"], ["--", "/a", "/b"]),

@@ -58,6 +58,16 @@ package struct ClientTree: DomainTree {
     try await self.addName(path) { try await self.client.at(path).makeFile(path.description, mode: mode, unix: unix) }
   }
 
+  func create(
+    _ file: PreparedFile, at path: PathAndFileID, bytes: [UInt8], modified: Timestamp, unix: UnixAttributes?
+  ) async throws -> FileInfo {
+    var client: Client = self.client
+    client.batchesOperations = true
+    return try await self.addName(path) {
+      try await client.at(path).create(file, at: path.description, bytes: bytes, modified: modified, unix: unix)
+    }
+  }
+
   package func makeSymbolicLink(_ path: PathAndFileID, to target: String, unix: UnixAttributes?) async throws
     -> FileInfo
   {
@@ -138,7 +148,7 @@ package struct ClientTree: DomainTree {
     func open() async throws -> OpenFile {
       try await self.client.open(
         path, writes: writes, creating: creation?.mode, unix: creation?.unix,
-        isExclusive: creation?.isExclusive ?? false)
+        isExclusive: creation?.isExclusive ?? false, reservesIDs: creation?.reservesIDs ?? false)
     }
     guard let creation else { return ClientFile(try await open(), self.backgroundWork) }
     let file = try await self.changeNames(
@@ -164,6 +174,7 @@ package final class ClientFile: DomainFile {
   }
 
   package var infoAtOpening: FileInfo { self.file.info }
+  var reservedIDs: [FileID] { self.file.reservedIDs }
   package var isLost: Bool { self.file.isOver }
 
   package func describe() async throws -> FileInfo { try await self.file.stat() }

@@ -41,6 +41,8 @@ package protocol DomainTree: Sendable {
   var guaranteedUnchangedDuration: Duration { get }
   /// The leases under which the tree caches names and descriptions; nil if it has none.
   var leases: MountLeases? { get }
+  /// The changes that the tree has accepted but not stored; nil if it stores each one at once.
+  var deferredChanges: DeferredChanges? { get }
   /// The free space where a path is stored.
   func filesystemStatus(_ path: PathAndFileID) async throws -> FilesystemStatus
 
@@ -62,6 +64,7 @@ extension DomainFile {
 extension DomainTree {
   package var guaranteedUnchangedDuration: Duration { .zero }
   package var leases: MountLeases? { nil }
+  package var deferredChanges: DeferredChanges? { nil }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File {
     try await self.open(path, writes: writes, creation: nil)
@@ -75,6 +78,10 @@ package struct FileCreation: Hashable, Sendable {
   package var unix: UnixAttributes?
   /// Whether an existing file is an error.
   package var isExclusive: Bool
+  /// Whether the program writes the file from its beginning, and does not ask for synchronous writes.
+  var mayBeDeferred: Bool = false
+  /// Whether the process should reserve ids for further files.
+  var reservesIDs: Bool = false
 
   package init(mode: FileMode, unix: UnixAttributes? = nil, isExclusive: Bool) {
     self.mode = mode

@@ -73,8 +73,8 @@ struct OpenFiles<File: DomainFile>: Sendable {
 
   /// Stores a newer description from the domain.
   mutating func recordInfo(_ info: FileInfo, of node: FUSENode) {
-    // Answers can arrive out of order.
-    guard let present = self.latestInfos[node], info.version > present.version else { return }
+    // Answers can arrive out of order. All states of a deferred file have version 0.
+    guard let present = self.latestInfos[node], info.version > present.version || present.version == 0 else { return }
     self.latestInfos[node] = info
   }
 

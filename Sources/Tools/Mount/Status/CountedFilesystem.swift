@@ -49,8 +49,12 @@ package final class CountedFilesystem<Tree: DomainTree>: FUSEFilesystem {
       if asksForStatus || name.elementsEqual(MountStatus.awaitMountWritesAttribute.utf8) {
         guard request.uid == self.mountingUserID else { return .failed(EPERM) }
         if asksForStatus { return self.statusAttributeReply }
-        await self.filesystem.withProgressTracking(request) { await self.filesystem.waitForAllWrites() }
-        return .bytes([])
+        return await self.filesystem.withProgressTracking(request) {
+          await self.filesystem.waitForAllWrites()
+          guard let changes = self.filesystem.tree.deferredChanges else { return .bytes([]) }
+          do { try await changes.storeAll() } catch { return .failed(EIO) }
+          return .bytes(changes.withLosses { $0.isEmpty } ? [] : [1])
+        }
       }
     }
     let begin = Self.now

@@ -19,9 +19,11 @@ extension MountStatus {
 
   /// Returns when all earlier writes of programs to a mount are stored or have failed.
   ///
+  /// - Returns: false if a deferred change has failed, and no program has got the error.
   /// - Throws: the errors of ``ask(_:)``; EIO if this takes too long.
-  package static func waitUntilStored(_ folder: String) throws(MountErrno) {
-    _ = try self.read(self.awaitMountWritesAttribute, of: folder)
+  @discardableResult
+  package static func waitUntilStored(_ folder: String) throws(MountErrno) -> Bool {
+    try self.read(self.awaitMountWritesAttribute, of: folder).isEmpty
   }
 
   private static func read(_ attribute: String, of folder: String) throws(MountErrno) -> [UInt8] {

@@ -23,7 +23,7 @@ package struct FstabMount: Sendable {
   // MARK: Options
 
   /// The options of `btrpc mount` without a value, for an error message.
-  private static let flags = "sealed, keep, async_close, allow_other, local_users, no_leases"
+  private static let flags = "sealed, keep, async_close, defer, allow_other, local_users, no_leases"
   /// The options of `btrpc mount` that take a value, with `_` for `-`, and whether the value is a file.
   private static let valueOptions = [
     "profile": true, "log": true, "owners": true, "cache": false, "cache_size": false, "keep_size": false,
@@ -86,6 +86,7 @@ package struct FstabMount: Sendable {
       case "sealed": self.arguments.append("--sealed")
       case "no_leases": self.arguments.append("--no-leases")
       case "keep": self.arguments.append("--keep")
+      case "defer": self.arguments.append("--defer")
       case "async_close": self.arguments.append("--async")
       default: try self.parseOption(option, isSloppy: isSloppy)
       }

@@ -19,7 +19,7 @@ struct MountCommand: AsyncParsableCommand {
     usage: """
       btrpc mount [--read-only] [--sealed] [--async] [--allow-other] [--cache <seconds>] [--cache-size <size>]
                   [--keep [--keep-size <size>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
-                  [--local-users [--suid] [--dev]] <path> <folder>
+                  [--defer] [--local-users [--suid] [--dev]] <path> <folder>
       btrpc mount --forget <path>
       btrpc mount --rescue <path> --to <folder>
       btrpc mount --list
@@ -57,6 +57,10 @@ struct MountCommand: AsyncParsableCommand {
 
       With --async, closing a file does not wait: its data is stored within about a second, in the order in which it \
       was written. fsync still waits. If storing fails after a file was closed, only the log has the error.
+
+      --defer is --async for names, too: new small files are stored within about a second, many in one step. Other \
+      machines see them that late, so O_EXCL does not exclude their programs. If two machines create the same name, \
+      the later file is stored as <name>.conflict-<number>. 'sync <folder>' waits, and reports failures.
 
       With --sealed, names and contents are fetched sealed, and verified and decrypted on this machine, with the key \
       that 'btrpc grant --key' gave you for the directory or one above it: no process decrypts them. The folder is \
@@ -134,6 +138,9 @@ struct MountCommand: AsyncParsableCommand {
 
   @Flag(name: .customLong("async"), help: "Let programs close files before their data is stored.")
   var closesBeforeStoring = false
+
+  @Flag(name: .customLong("defer"), help: "Store new small files later, many in one step. Implies --async.")
+  var defersNewFiles: Bool = false
 
   @Flag(help: "Let all users of this machine use the folder, with your permissions.")
   var allowOther = false
@@ -223,6 +230,9 @@ struct MountCommand: AsyncParsableCommand {
     if self.keepsFiles, self.decryptsLocally || self.storesLocalOwners {
       throw ValidationError("--keep cannot be used with --sealed or --local-users.")
     }
+    if self.defersNewFiles, self.keepsFiles || self.decryptsLocally || self.cacheSeconds > 0 {
+      throw ValidationError("--defer cannot be used with --keep, --sealed or --cache.")
+    }
     if self.suid || self.dev, !self.storesLocalOwners {
       throw ValidationError("--suid and --dev need --local-users.")
     }
@@ -311,6 +321,7 @@ struct MountCommand: AsyncParsableCommand {
     mount.isReadOnly = self.readOnly
     mount.decryptsLocally = self.decryptsLocally
     mount.closesBeforeStoring = self.closesBeforeStoring
+    mount.defersNewFiles = self.defersNewFiles
     mount.allowsOtherUsers = self.allowOther || self.storesLocalOwners
     (mount.storesLocalOwners, mount.obeysSetID, mount.allowsDevices) = (self.storesLocalOwners, self.suid, self.dev)
     (mount.allowsExecution, mount.allowsSymbolicLinks) = (!self.noexec, !self.nosymfollow)

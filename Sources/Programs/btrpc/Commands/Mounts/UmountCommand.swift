@@ -41,9 +41,12 @@ struct UmountCommand: AsyncParsableCommand {
     var hasFailed = false
     for folder in self.folders {
       do {
-        if way == .whenUnused { try Self.waitUntilStored(folder) }
+        let isComplete: Bool = try way != .whenUnused || Self.waitUntilStored(folder)
         let status = way == .whenUnused ? try? await MountStatusReport(of: folder) : nil
         try await FUSEMount.unmount(folder, ofType: DomainMount.type, way)
+        guard isComplete else {
+          throw CommandFailure("\(folder): unmounted, but some files were not stored as written; see the mount's log")
+        }
         if let count = status?.uncopiedFileCount, count > 0 {
           CommandOutput.printError(
             Terminal.escaped("btrpc: warning: \(folder): \(count) files were still to be copied to this machine"))
@@ -57,11 +60,13 @@ struct UmountCommand: AsyncParsableCommand {
   }
 
   /// Waits until a mount with `--async` has stored the contents of closed files.
-  private static func waitUntilStored(_ folder: String) throws {
-    do { try MountStatus.waitUntilStored(folder) } catch {
+  ///
+  /// - Returns: false if a mount with `--defer` has a failure to report.
+  private static func waitUntilStored(_ folder: String) throws -> Bool {
+    do { return try MountStatus.waitUntilStored(folder) } catch {
       // Ignore other errors: other filesystems and mounts of earlier releases cannot answer, and a process that has
       // ended stores nothing more.
-      guard error.errorNumber == EIO || error.errorNumber == ETIMEDOUT else { return }
+      guard error.errorNumber == EIO || error.errorNumber == ETIMEDOUT else { return true }
       throw CommandFailure("\(folder): some written data is not stored yet; try again, or use --lazy")
     }
   }

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// The ids for deferred files. If a process has stored a file with another id, as after a change of the leader, the
+/// mount keeps showing the reserved one.
+struct ReservedFileIDs: Sendable {
+  typealias Instant = ContinuousClock.Instant
+
+  /// Old reservations are probably forgotten by the process.
+  static let lifetime: Duration = .seconds(30)
+  static let pauseTime: Duration = .seconds(10)
+  /// With this many translated ids, the mount stops deferring.
+  private static let translatedCountMax: Int = 65_536
+
+  private var unused: [UInt64: (ids: ArraySlice<FileID>, expiry: Instant)] = [:]
+  private var pauseEnd: Instant?
+  private var shownByStored: [FileID: FileID] = [:]
+  private var storedByShown: [FileID: FileID] = [:]
+
+  func isPaused(at now: Instant) -> Bool {
+    self.storedByShown.count >= Self.translatedCountMax || self.pauseEnd.map { now < $0 } ?? false
+  }
+
+  /// Stops deferring for a while, so that programs get errors directly.
+  mutating func pause(at now: Instant) { (self.unused, self.pauseEnd) = ([:], now + Self.pauseTime) }
+
+  mutating func add(_ ids: [FileID], at now: Instant) {
+    if let first = ids.first { self.unused[first.generation] = (ids[...], now + Self.lifetime) }
+  }
+
+  mutating func take(in generation: UInt64, at now: Instant) -> FileID? {
+    guard let expiry = self.unused[generation]?.expiry, now < expiry else { return nil }
+    return self.unused[generation]?.ids.popFirst()
+  }
+
+  mutating func record(_ reserved: FileID, storedAs stored: FileID) {
+    if reserved == stored { return }
+    (self.shownByStored[stored], self.storedByShown[reserved]) = (reserved, stored)
+    self.unused[reserved.generation] = nil
+  }
+
+  func shown(_ id: FileID) -> FileID { self.shownByStored[id] ?? id }
+
+  func stored(_ path: PathAndFileID) -> PathAndFileID {
+    guard let known = path.knownFile, let id = self.storedByShown[known.file] else { return path }
+    return PathAndFileID(path.path, .init(id, name: known.name), isLost: path.hasStalePath)
+  }
+}

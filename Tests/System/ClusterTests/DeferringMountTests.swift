@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import BlocktreeSchema
+import DaemonClusters
+import Foundation
+import TestSupport
+import Testing
+
+@Suite(
+  "A mount that defers new files", .timeLimit(.minutes(15)), .timed,
+  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+struct DeferringMountTests {
+  private static let archive: String = """
+    mkdir -p source/{a,b,c}/sub
+    for name in source/{a,b,c}/{,sub/}{1..20}; do echo $name > $name; done
+    : > source/a/empty
+    chmod 444 source/a/1*; chmod 660 source/b/1*; chmod 555 source/c/sub
+    find source -exec touch --date 2020-01-01 {} +
+    tar cf source.tar -C source .
+    """
+
+  private static let barriers: String = """
+    stored() { test "$(btrpc cat /tree/$1)" = $2; }
+    cd $folder/root
+    echo 1 > one; number=$(stat -c %i one); sync one; stored root/one 1
+    test $(stat -c %i $plain/root/one) = $number
+    echo 2 > two; mv one moved; stored root/two 2
+    echo 3 > three; ln three linked; stored root/linked 3
+    echo 4 > four; flock moved true; stored root/four 4
+    mkdir full; echo 5 > full/five; if rmdir full; then exit 1; fi
+    echo 6 > full/six; test "$(echo full/*)" = "full/five full/six"
+    (umask 777; exec 3> closed; rm closed; echo 7 >&3)
+    (umask 222; seq 200000 > large); sync large; seq 200000 | cmp - $plain/root/large
+    test $(stat -c %a $plain/root/large) = 444
+    echo last > last
+    """
+
+  /// Stops the mount while it has a file in memory. On a busy machine, the mount can be faster, so this tries again.
+  private static let collision: String = """
+    mkdir folder
+    btrpc mount --defer --no-leases --foreground /tree folder > /dev/null 2> log & mount=$!
+    trap 'kill -CONT $mount && kill $mount || true' EXIT
+    until mountpoint -q folder; do kill -0 $mount; sleep 0.02; done
+    echo reserves ids > folder/first
+    for name in {1..10}; do
+      echo mine > folder/$name; kill -STOP $mount
+      echo theirs | btrpc put - /tree/$name; kill -CONT $mount
+      sync folder || break
+    done
+    test "$(echo $(cat folder/$name folder/$name.conflict-*))" = "theirs mine"
+    grep -q "stored as /tree/$name.conflict-" log
+    btrpc umount folder; wait $mount
+    """
+
+  @Test("tar needs less than half a log entry for each file, barriers wait, and a collision keeps both files")
+  func deferring() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let scratch = try Scratch()
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      func entryCount() async throws -> UInt64 {
+        try await cluster.withClient { try await $0.cluster.status().appliedIndex }
+      }
+      try await shell.succeed(Self.archive + "\nbtrpc mkdir --parents /tree/root /tree/user")
+      try await MountedFolder.with("/tree", profile: cluster.profileDirectory, ["--read-only"]) { plain in
+        try await MountedFolder.with("/tree", profile: cluster.profileDirectory, ["--defer"]) { folder in
+          for (name, options) in [("root", ""), ("user", "--no-same-owner --no-same-permissions")] {
+            let before: UInt64 = try await entryCount()
+            try await shell.succeed("umask 002; tar xf source.tar \(options) -C \(folder)/\(name); sync \(folder)")
+            #expect(try await entryCount() - before <= 60, "\(name)")
+            try await shell.succeed(
+              #"""
+              list() { find $1 -mindepth 1 -printf '%P %m %T@\n' | sort; }
+              diff -r source \#(plain)/\#(name); diff <(list source) <(list \#(plain)/\#(name))
+              """#)
+          }
+          try await shell.succeed("folder=\(folder) plain=\(plain)\n" + Self.barriers)
+        }
+      }
+      try await shell.succeed("test $(btrpc cat /tree/root/last) = last\n" + Self.collision)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+}
