@@ -296,9 +296,6 @@ extension MountedTree {
     self.backgroundWork.start {
       // Until everything is stored, the file counts as open, so that other requests wait for it.
       let failure = await self.failureAfterStoring(opening)
-      if let failure, let changes = self.tree.deferredChanges, let path = try? self.path(of: node) {
-        changes.withLosses { $0.record(MountErrno(late: failure), at: path) }
-      }
       await self.restoreFormerContent(opening)
       self.state.withLock { state in
         if self.options.closesBeforeStoring, let failure, let file = state.nodes.file(node) {

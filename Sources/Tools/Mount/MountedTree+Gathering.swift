@@ -79,6 +79,9 @@ extension MountedTree {
     } catch {
       // The write may have been done, or may still be done.
       self.dropFromMetadataCache(file.node)
+      if (error as? BlocktreeError)?.reason != .outOfOrder, let path = try? self.path(of: file.node) {
+        self.tree.deferredChanges?.withLosses { $0.record(MountErrno(late: error), at: path) }
+      }
       throw error
     }
   }

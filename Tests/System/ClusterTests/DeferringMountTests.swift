@@ -28,6 +28,7 @@ struct DeferringMountTests {
     echo 2 > two; mv one moved; stored root/two 2
     echo 3 > three; ln three linked; stored root/linked 3
     echo 4 > four; flock moved true; stored root/four 4
+    cp four copy; rm four; stored root/copy 4
     mkdir full; echo 5 > full/five; if rmdir full; then exit 1; fi
     echo 6 > full/six; test "$(echo full/*)" = "full/five full/six"
     (umask 777; exec 3> closed; rm closed; echo 7 >&3)
@@ -50,7 +51,8 @@ struct DeferringMountTests {
     done
     test "$(echo $(cat folder/$name folder/$name.conflict-*))" = "theirs mine"
     grep -q "stored as /tree/$name.conflict-" log
-    btrpc umount folder; wait $mount
+    if btrpc umount folder; then exit 1; fi
+    wait $mount
     """
 
   @Test("tar needs less than half a log entry for each file, barriers wait, and a collision keeps both files")

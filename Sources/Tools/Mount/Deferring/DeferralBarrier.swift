@@ -24,6 +24,12 @@ struct DeferralBarrier<Tree: DomainTree> {
       await self.mount.waitForWrites(node)
       try await self.store(node)
       try self.requireNoFailure(ofOpen: node)
+      // After a collision, the program may have opened the other client's file by the same name.
+      if let failure = (try? self.mount.path(of: node)).flatMap({ path in
+        self.changes.withLosses { $0.take(below: path) }
+      }) {
+        throw failure
+      }
     case .write(let write) where write.offset >= max(0, DeferredContent.byteCountMax - write.bytes.count):
       // Only a stored file can have several steps in flight.
       try await self.store(node)
@@ -40,6 +46,8 @@ struct DeferralBarrier<Tree: DomainTree> {
     case .flush where !self.mount.state.withLock({ $0.locks.openingsWithLocks(of: node) }).isEmpty:
       // Closing must release the locks even after a signal.
       try? await self.storeAll()
+    // Programs such as `gzip` remove the original after writing a new file.
+    case .unlink: try await self.storeAll(reportingBelow: self.mount.path(of: node))
     case .rmdir: try await self.storeAll()
     // Linux does not pass `syncfs` on, but `sync -f` opens the folder first.
     case .opendir where node == .root: try await self.storeAll()

@@ -10,16 +10,14 @@ struct DeferredLosses: Sendable {
   private var losses: [TreePath: (directory: FileID?, failure: MountErrno)] = [:]
   /// Stands for all losses beyond the limit, wherever they were.
   private var overflow: MountErrno?
-
-  var isEmpty: Bool { self.losses.isEmpty && self.overflow == nil }
+  /// Stays set, because the program that gets an error may ignore it.
+  private(set) var hasEverFailed: Bool = false
 
   mutating func record(_ failure: MountErrno, at path: PathAndFileID) {
+    self.hasEverFailed = true
     guard self.losses.count < Self.countMax else { return self.overflow = failure }
     self.losses[path.path] = (path.knownFile?.file, failure)
   }
-
-  /// Call this when a program creates the file again.
-  mutating func forget(_ path: TreePath) { if !self.losses.isEmpty { self.losses[path] = nil } }
 
   /// Removes the losses at and below a path, and returns one of them.
   mutating func take(below path: PathAndFileID) -> MountErrno? {

@@ -48,7 +48,6 @@ final class DeferringTree: DomainTree {
   func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> DeferringFile {
     let path: PathAndFileID = try await self.stored(path)
     var creation: FileCreation? = creation
-    if creation != nil { self.changes.withLosses { $0.forget(path.path) } }
     if let wanted = creation, wanted.mayBeDeferred, !wanted.mode.hasSetIDBit, wanted.unix?.mode?.hasSetIDBit != true,
       let name = self.changes.name(of: path), let owner = self.ownership.profileIdentity.path,
       let directory = try? await self.directoryIfDeferring(name.directory, containing: path)

@@ -53,7 +53,7 @@ package final class CountedFilesystem<Tree: DomainTree>: FUSEFilesystem {
           await self.filesystem.waitForAllWrites()
           guard let changes = self.filesystem.tree.deferredChanges else { return .bytes([]) }
           do { try await changes.storeAll() } catch { return .failed(EIO) }
-          return .bytes(changes.withLosses { $0.isEmpty } ? [] : [1])
+          return .bytes(changes.withLosses { $0.hasEverFailed } ? [1] : [])
         }
       }
     }
