@@ -4,7 +4,7 @@
 enum Activity: CaseIterable, Sendable {
   case files, permissions, locks, directories, saves, logs, trash, readOnlyUploads, longWrites, keys, calls, versions
   case restorations, watchedFiles, contents, downloads, rights, rangeLocks, database, syncs, conflicts
-  case writeOrders
+  case writeOrders, longUploads
 
   /// How often this is chosen, in relation to the others.
   var weight: Int {
@@ -19,7 +19,7 @@ enum Activity: CaseIterable, Sendable {
     case .contents: 12
     case .readOnlyUploads, .versions: 10
     case .restorations, .conflicts: 8
-    case .rights: 5
+    case .rights, .longUploads: 5
     case .syncs: 3
     case .rangeLocks, .writeOrders: 2
     case .longWrites, .downloads, .database: 1
@@ -53,7 +53,7 @@ enum Activity: CaseIterable, Sendable {
     case .logs: 1 - Double(LogWork.readPercent) / 100
     case .saves: Double(SaveWork.plainWritePercent) / 100
     case .readOnlyUploads, .longWrites, .versions, .restorations, .watchedFiles: 1
-    case .contents, .downloads, .rights, .database, .syncs, .conflicts, .writeOrders: 1
+    case .contents, .downloads, .rights, .database, .syncs, .conflicts, .writeOrders, .longUploads: 1
     // The owner stops changing files when the trash could drop versions.
     case .trash, .locks, .rangeLocks, .calls: 0
     }

@@ -11,6 +11,7 @@ struct ProcessLimits: Sendable {
   static let initial = ProcessLimits(checkpointEntryCount: 150)
   /// At format level 2, a directory with more names becomes a large one.
   static let smallDirectoryNameCountMax = 24
+  static let uploadPieceBytes: Int = 32 << 10
 
   /// Room for about a hundred small writes. An entry may take a quarter of it.
   private static let logSegmentBytes = 1 << 20
@@ -28,7 +29,7 @@ struct ProcessLimits: Sendable {
     let limits: [(InjectedLimit, Int)] = [
       (.logSegmentBytes, Self.logSegmentBytes), (.checkpointEntries, self.checkpointEntryCount),
       (.retainedEntries, self.retainedEntryCount), (.smallDirectoryNames, Self.smallDirectoryNameCountMax),
-      (.convertedBytesPerCommit, Self.convertedBytesPerCommit),
+      (.convertedBytesPerCommit, Self.convertedBytesPerCommit), (.uploadPieceBytes, Self.uploadPieceBytes),
     ]
     return limits.map { "\($0.rawValue)=\($1)" }
   }

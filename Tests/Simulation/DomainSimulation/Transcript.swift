@@ -33,6 +33,7 @@ final class Transcript: Sendable {
     var hadFullDisk = false
     var pollCount = 0
     var cachedPollCount = 0
+    var longUploadCount: Int = 0
   }
 
   /// How long after a fault its consequences can last: connections time out, and processes start again. This
@@ -77,6 +78,10 @@ final class Transcript: Sendable {
   }
 
   var pollCounts: (all: Int, cached: Int) { self.state.withLock { ($0.pollCount, $0.cachedPollCount) } }
+
+  func noteLongUpload() { self.state.withLock { $0.longUploadCount += 1 } }
+
+  var longUploadCount: Int { self.state.withLock { $0.longUploadCount } }
 
   func noteFullDisk() { self.state.withLock { $0.hadFullDisk = true } }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import FoundationEssentials
 
 /// Uploads of several steps, and uploads that a client cannot simply send again after a lost answer.
 struct UploadWork: Sendable {
@@ -22,6 +23,35 @@ struct UploadWork: Sendable {
     let path = "\(Self.directory)/\(self.numbers.next())"
     try await self.transcript.attempt("store the read-only file \(path)", on: path, by: person) {
       try await person.client.writeBytes([1, 2, 3], to: path, mode: 0o444)
+    }
+  }
+
+  /// Uploads a file of many pieces. It must be complete if it exists, and must exist after a success.
+  func uploadManyPieces(_ person: Person) async throws {
+    let path = "\(Self.directory)/\(self.numbers.next())"
+    let bytes: [UInt8] = (1...self.random.number(9...14)).reduce(into: []) { bytes, number in
+      bytes += String(repeating: "\(number % 10)", count: ProcessLimits.uploadPieceBytes + 1).utf8
+    }
+    // With a pause, faults often meet an unfinished upload. The client cannot send such a stream again.
+    let pause: Duration? = self.random.chance(50) ? self.random.duration(0...2_500) : nil
+    let isStored = try await self.transcript.attempt("upload \(bytes.count) bytes to \(path)", on: path, by: person) {
+      if let pause {
+        try await person.client.write(to: path) { file in
+          try await file.write(Array(bytes.prefix(bytes.count / 2)))
+          try await Task.sleep(for: pause)
+          try await file.write(Array(bytes.dropFirst(bytes.count / 2)))
+        }
+      } else {
+        try await person.client.write(bytes, to: path)
+      }
+      self.transcript.noteLongUpload()
+    }
+    let permitted: Set<BlocktreeError.Reason> = isStored ? [] : [.notFound]
+    try await self.transcript.attempt("read and remove \(path)", on: path, by: person, permitting: permitted) {
+      if try await Data(person.client.readAll(path).bytes) != Data(bytes) {
+        self.transcript.report("\(path) differs from its upload", on: path)
+      }
+      try await person.client.remove(path)
     }
   }
 

@@ -138,6 +138,7 @@ struct Workload: Sendable {
     case .logs: try await self.logs.performAny(person)
     case .trash: try await self.trash.performAny(person)
     case .readOnlyUploads: try await self.uploads.storeReadOnlyFile(person)
+    case .longUploads: try await self.uploads.uploadManyPieces(person)
     case .longWrites: try await self.uploads.replaceDuringLongWrite(person)
     case .keys: try await self.keys.performAny(person)
     case .calls: try await self.calls.callProgram(person)

@@ -20,6 +20,8 @@ package struct WorldResult: Sendable {
   package var hasLostPowerInCatchUp: Bool = false
   /// Whether the stores of all members could be compared at the end, and were equal.
   package var hasEqualStores: Bool = false
+  /// The completed uploads of many pieces.
+  package let longUploadCount: Int
   package let duration: Duration
   /// Two runs of a seed have the same hash.
   package let hash: UInt64
@@ -38,6 +40,7 @@ package struct WorldResult: Sendable {
     (self.pollCount, self.cachedPollCount) = transcript.pollCounts
     (self.recycledSegmentCount, self.snapshotCount) = (truncation.recycledSegments, truncation.snapshots)
     self.hasCaughtUpByDifferences = truncation.differences > 0
+    self.longUploadCount = transcript.longUploadCount
     self.duration = duration
     self.hash = simulated_hash()
     self.failures = transcript.violations.map { violation in

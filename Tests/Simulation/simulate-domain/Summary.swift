@@ -15,6 +15,7 @@ struct Summary {
   private var catchUpWorldCount: Int = 0
   private var powerLossWorldCount: Int = 0
   private var equalWorldCount: Int = 0
+  private var longUploadCount: Int = 0
   private var milliseconds = 0
   /// Combines the hashes of all worlds, in any order.
   private var hash: UInt64 = 0
@@ -28,7 +29,7 @@ struct Summary {
     while fgets(&line, Int32(line.count), file) != nil {
       let text = String(decoding: line.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
       let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
-      guard numbers.count == 13 else { continue }
+      guard numbers.count == 14 else { continue }
       self.worldCount += 1
       self.operationCount += Int(numbers[1])
       self.faultCount += Int(numbers[2])
@@ -42,6 +43,7 @@ struct Summary {
       self.catchUpWorldCount += Int(numbers[10])
       self.powerLossWorldCount += Int(numbers[11])
       self.equalWorldCount += Int(numbers[12])
+      self.longUploadCount += Int(numbers[13])
     }
   }
 
@@ -58,7 +60,7 @@ struct Summary {
       + "\(self.cachedPollCount) of \(self.pollCount) polls from caches, "
       + "\(self.recycledSegmentCount) recycled log segments, \(self.snapshotCount) snapshots, "
       + "\(self.catchUpWorldCount) worlds caught up by differences, \(self.powerLossWorldCount) lost power meanwhile, "
-      + "\(self.equalWorldCount) compared all stores, "
+      + "\(self.equalWorldCount) compared all stores, \(self.longUploadCount) uploads of many pieces, "
       + "after \(duration.components.seconds) seconds; hash \(String(self.hash, radix: 16))"
   }
 }

@@ -19,6 +19,7 @@ struct WorldReport {
     var numbers = [result.seed] + counts.map(UInt64.init) + [UInt64(result.failures.count), result.hash]
     numbers += coverage.map(UInt64.init)
     numbers += [result.hasCaughtUpByDifferences, result.hasLostPowerInCatchUp, result.hasEqualStores].map { $0 ? 1 : 0 }
+    numbers.append(UInt64(result.longUploadCount))
     try appendLine(numbers.map(String.init).joined(separator: " "), to: WorldFiles.counts)
     if self.options.isTraced {
       print(
