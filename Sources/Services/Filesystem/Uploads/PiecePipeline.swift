@@ -160,7 +160,8 @@ extension FilesystemError {
   var rulesOutLargeCommits: Bool {
     switch self {
     case .sector(.busy), .sector(.leadershipLost), .sector(.notLeader), .sector(.unreachable): false
-    default: true
+    case .keyOutdated: false
+    default: !self.isConflict
     }
   }
 }
