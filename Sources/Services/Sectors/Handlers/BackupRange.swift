@@ -41,7 +41,7 @@ struct BackupRange: Sendable {
     try self.cut(snapshot, after: cursor).map { range throws(StoreError) in
       let rows = try SnapshotOutline.rangeDigest(
         of: range.outlines, inodesWithBlocks: range.inodesWithBlocks, in: snapshot
-      ) { (try? InodeRecord(serialized: $0.bytes))?.content.part.stableContentID ?? $0.bytes }
+      ) { $0.contentID }
       var range = range
       range.digest = Digest32(sha256: rows + (incarnation.warrant?.bytes ?? []))
       return range
