@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// A store, and the directory in which it receives differences. Both are on a simulated disk, or on real files.
-private final class Member {
+private final class Peer {
   let disk: SimulatedDisk
   let root: String
   let files: any FileLayer
@@ -54,7 +54,7 @@ private final class Member {
 
   /// Becomes equal to the sender, and returns the bytes that were exchanged.
   @discardableResult
-  func catchUp(with sender: Member, usesBase: Bool = true) async throws -> Int {
+  func catchUp(with sender: Peer, usesBase: Bool = true) async throws -> Int {
     let snapshot = try await sender.store.snapshot()
     let builder = try await self.begin(snapshot, usesBase: usesBase)
     let byteCount = try builder.exchange(with: snapshot)
@@ -109,7 +109,7 @@ struct DifferenceTests {
   @Test("A power loss leaves the old state or the new one, and the import continues", arguments: [true, false])
   func powerLoss(usesBase: Bool) async throws {
     for seed in Seeds.random(usually(8, soak: 100)) {
-      let (sender, receiver) = (try Member(), try Member(seed: seed))
+      let (sender, receiver) = (try Peer(), try Peer(seed: seed))
       var (maker, random) = (ChangeMaker(seed: seed), SeededRandom(seed: seed))
       for _ in 0..<random.number(0...15) {
         let change = maker.next()
@@ -141,7 +141,7 @@ struct DifferenceTests {
   @Test("Rows that the sender lacks are removed, while the base goes on changing")
   func olderSender() async throws {
     for seed in Seeds.random(usually(1, soak: 20)) {
-      let (sender, receiver) = (try Member(isReal: true), try Member(isReal: true))
+      let (sender, receiver) = (try Peer(isReal: true), try Peer(isReal: true))
       var maker = ChangeMaker(seed: seed)
       for number in 0..<40 {
         let change = maker.next()
@@ -165,7 +165,7 @@ struct DifferenceTests {
 
   @Test("Scattered changes cost little more than their blocks, also with more rows than fit into an answer")
   func scatteredChanges() async throws {
-    let (sender, receiver) = (try Member(isReal: true), try Member(isReal: true))
+    let (sender, receiver) = (try Peer(isReal: true), try Peer(isReal: true))
     for member in [sender, receiver] {
       for first in stride(from: UInt64(1), to: 9_000, by: 90) {
         var change = Change(term: 1)
@@ -176,13 +176,13 @@ struct DifferenceTests {
     }
     try await sender.write([7, 3_000, 6_000, 9_000], version: 3, at: 100, bytes: pattern(2, 4_096))
     #expect(try await receiver.catchUp(with: sender) < 64 << 10)
-    try await Member(isReal: true).catchUp(with: sender, usesBase: false)
+    try await Peer(isReal: true).catchUp(with: sender, usesBase: false)
   }
 
   @Test("An interrupted import continues with a newer snapshot", arguments: [true, false])
   func resumption(usesBase: Bool) async throws {
     let (sender, receiver) = (
-      try Member(isReal: true, sectorSize: 32 << 10), try Member(isReal: true, sectorSize: 32 << 10)
+      try Peer(isReal: true, sectorSize: 32 << 10), try Peer(isReal: true, sectorSize: 32 << 10)
     )
     try await sender.write(1...3, bytes: pattern(1, 2 << 20))
     let snapshot = try await sender.store.snapshot()
@@ -201,7 +201,7 @@ struct DifferenceTests {
   func checksumCollision(isInodeReused: Bool) async throws {
     let blocks = [39_604, 79_569].map { pattern($0, 4_096) }
     try #require(Set(blocks.map { UInt32(truncatingIfNeeded: Checksum.of($0)) }).count == 1)
-    let (sender, receiver) = (try Member(), try Member())
+    let (sender, receiver) = (try Peer(), try Peer())
     try await receiver.write([1], bytes: blocks[0])
     try await sender.write([1], version: isInodeReused ? 1 : 2, content: isInodeReused ? 1 : 0, bytes: blocks[1])
     try await receiver.catchUp(with: sender)
@@ -209,7 +209,7 @@ struct DifferenceTests {
 
   @Test("Damaged blocks and rows of the base are fetched")
   func damagedBase() async throws {
-    let (sender, receiver) = (try Member(isReal: true), try Member(isReal: true))
+    let (sender, receiver) = (try Peer(isReal: true), try Peer(isReal: true))
     for member in [sender, receiver] {
       try await member.write([1], bytes: pattern(1, 128 << 10))
       try await member.write([2], content: 77, bytes: pattern(2, 4_096))
@@ -225,7 +225,7 @@ struct DifferenceTests {
 
   @Test("A block that the sender has lost is kept if the receiver has it, and is damaged otherwise")
   func lostBlocks() async throws {
-    let (sender, receiver) = (try Member(), try Member())
+    let (sender, receiver) = (try Peer(), try Peer())
     for member in [sender, receiver] { try await member.write([1], bytes: pattern(1, 4_096)) }
     try await sender.write([1], version: 2, at: 1, bytes: pattern(2, 8_192))
     let snapshot = try await sender.store.snapshot()
@@ -239,7 +239,7 @@ struct DifferenceTests {
 
   @Test("A full disk is reported with the missing space, and a tenth more than the difference is enough")
   func fullDisk() async throws {
-    let (sender, receiver) = (try Member(isReal: true), try Member())
+    let (sender, receiver) = (try Peer(isReal: true), try Peer())
     for member in [sender, receiver] { try await member.write([1], bytes: pattern(1, 2 << 20)) }
     try await sender.write([2], bytes: pattern(2, 4 << 20))
     let (snapshot, used) = (try await sender.store.snapshot(), receiver.disk.usedBytes)
@@ -253,7 +253,7 @@ struct DifferenceTests {
 
   @Test("Changed messages with a right checksum end the exchange cleanly, and leave the base intact")
   func changedMessages() async throws {
-    let (sender, receiver) = (try Member(), try Member())
+    let (sender, receiver) = (try Peer(), try Peer())
     for member in [sender, receiver] { try await member.write(1...2, bytes: pattern(1, 8_192)) }
     let old = try await receiver.fingerprint()
     for (round, seed) in Seeds.random(usually(60, soak: 1_000)).enumerated() {
