@@ -408,7 +408,7 @@ struct DiagnosisTests {
     self.expect(
       diagnosis,
       [
-        (.critical, "/node3 has too little room to catch up: its disk needs at least 3.0GB more"),
+        (.critical, "/node3 has too little room to catch up: its disk needs about 3.0GB more"),
         (.warning, "/node2 is catching up by differences: 75 % of 4.0KB, 2.0KB sent"),
       ])
     #expect(diagnosis.findings.first?.command == (gibibytes == 8 ? "btnode discard-store --dir DIR" : nil))

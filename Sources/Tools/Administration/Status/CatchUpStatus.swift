@@ -24,7 +24,7 @@ package struct CatchUpStatus: Encodable, Sendable {
   /// A clause without its subject, the member.
   package var text: String {
     if self.lacksSpace {
-      let amount = self.missingBytes > 0 ? ": its disk needs at least \(Format.size(self.missingBytes))B more" : ""
+      let amount = self.missingBytes > 0 ? ": its disk needs about \(Format.size(self.missingBytes))B more" : ""
       return "has too little room to catch up\(amount)"
     }
     let percent = min(Int(Double(self.presentBytes) * 100 / Double(max(self.totalBytes, 1))), 99)
