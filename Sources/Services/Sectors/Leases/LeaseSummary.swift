@@ -37,6 +37,17 @@ struct LeaseSummary: Hashable, Sendable {
     for inode in path { self.insert(inode, isOnPath: true) }
   }
 
+  /// Adds the next numbers if the holder leases directories in the order of their numbers, as a mount does that makes a
+  /// tree. Each of its new directories would otherwise cost a log entry.
+  mutating func insertSuccessorsIfSequential(of directory: InodeNumber) {
+    let number: UInt64 = directory.rawValue
+    guard (1...8).count(where: { self.contains(InodeNumber(number &- $0), isOnPath: false) }) >= 6 else { return }
+    for distance: UInt64 in 0...32 {
+      let next: InodeNumber = InodeNumber(number &+ distance)
+      self.insert(next, path: [next])
+    }
+  }
+
   func contains(_ directory: InodeNumber, path: [InodeNumber]) -> Bool {
     self.contains(directory, isOnPath: false) && path.allSatisfy { self.contains($0, isOnPath: true) }
   }

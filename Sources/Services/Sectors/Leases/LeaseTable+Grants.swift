@@ -62,6 +62,7 @@ extension LeaseTable {
     if holder.unfinishedWriteCount > 0, holder.proposed.contains(directory, path: path) { return }
     var summary = holder.proposed
     summary.insert(directory, path: path)
+    summary.insertSuccessorsIfSequential(of: directory)
     self.store(summary, of: id)
   }
 }

@@ -124,7 +124,7 @@ final class DeferringTree: DomainTree {
     self.remember(info, as: .id(info.id))
     // With a leased listing, the lookup before each creation needs no request.
     let made = PathAndFileID(path.path, .init(info.id), isLost: path.hasStalePath)
-    _ = try? await self.leases?.list(made, after: nil, includesInfo: false)
+    _ = try? await self.leases?.leasedPage(of: made, after: nil, includesInfo: false, waits: true)
     return info
   }
 

@@ -112,7 +112,7 @@ package final class MountLeases: Sendable {
   }
 
   /// Nil if the mount cannot get leases now.
-  private func leasedPage(
+  func leasedPage(
     of directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool, waits: Bool = false
   ) async throws -> (page: DirectoryPage, isCovered: Bool)? {
     guard let ticket = self.takeTicket() else { return nil }

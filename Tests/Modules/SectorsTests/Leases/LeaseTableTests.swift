@@ -384,6 +384,18 @@ struct RecentChangesTests {
 
 @Suite("Summaries of leases")
 struct LeaseSummaryTests {
+  @Test("Directories with consecutive numbers share writes of the summary", arguments: [(1, 9), (5, 100)])
+  func sequential(step: Int, writeCount: Int) {
+    var (summary, count) = (LeaseSummary(), 0)
+    for number in (0..<100).map({ InodeNumber(UInt64(50 + $0 * step)) }) where !summary.contains(number, path: [number])
+    {
+      summary.insert(number, path: [number])
+      summary.insertSuccessorsIfSequential(of: number)
+      count += 1
+    }
+    #expect(count == writeCount)
+  }
+
   @Test("A summary tells leased directories from the directories above them, also after a union")
   func contents() {
     var (summary, other) = (LeaseSummary(), LeaseSummary())
