@@ -28,7 +28,8 @@ actor BackupSink {
   private var pendingRanges: [PendingRange] = []
   private var list: BackupPieceListBuilder = BackupPieceListBuilder()
   private var lists: [BackupPiece] = []
-  private var byteCount: UInt64 = 0
+  /// Size of all registered pieces.
+  private(set) var byteCount: UInt64 = 0
   /// Size of the pieces that the store did not have before this backup.
   private(set) var newByteCount: UInt64 = 0
 
@@ -54,9 +55,18 @@ actor BackupSink {
     guard header.formatLevel > 0 else { return }
     self.cache = try await BackupRangeCache(at: location, domain: domain, generation: header.generation)
     let isLocal = try await location.storingCluster() == nil
-    // Below this level, skipped pieces must be read from the store. Over a network, that costs more than it saves.
-    self.skipsRanges = !self.isRepairing && (isLocal || header.formatLevel >= BackupFormat.outlineFormatLevel)
+    // Below this level, a change means reading the skipped pieces from the store, which is too slow over a network.
+    var isWorthSkipping = isLocal || header.formatLevel >= BackupFormat.outlineFormatLevel
+    if !isWorthSkipping { isWorthSkipping = try await self.hasBackupOfSameState(as: header) }
+    self.skipsRanges = isWorthSkipping && !self.isRepairing
     self.verifiesOfferedPieces = isLocal
+  }
+
+  private func hasBackupOfSameState(as header: Blocktree_V1_BackupHeader) async throws -> Bool {
+    try await self.store.listBackups().contains { entry in
+      guard let other = try? entry.backup.get().header else { return false }
+      return (other.domain, other.generation, other.index) == (header.domain, header.generation, header.index)
+    }
   }
 
   /// Registers the next ranges of the backup, in order.

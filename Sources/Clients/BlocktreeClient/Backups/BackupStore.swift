@@ -167,7 +167,8 @@ package struct BackupStore: Sendable {
       do {
         backup = try await self.addingItemDigest(to: backup)
       } catch let error as BlocktreeError where error.reason == .backupDamaged || error.isDiskReadError {
-        sink = BackupSink(self, isRepairing: true, progress: nil)
+        let processed = await sink.byteCount
+        sink = BackupSink(self, isRepairing: true) { progress?(processed + $0) }
         backup = try await cluster.backup(to: sink)
         writtenByteCount += await sink.newByteCount
       }
