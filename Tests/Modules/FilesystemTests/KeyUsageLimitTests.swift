@@ -94,7 +94,7 @@ struct KeyUsageLimitTests {
         var tree = IntegrityTree(record.content.part)
         try await filesystem.content.loadTreeNodes(&tree, for: 0..<2_817, of: record.fileID, version: record.version)
         let epochs = try (0..<UInt64(2_817)).map { try tree.leaf(at: $0).epoch }
-        #expect((1...3).map { epoch in epochs.count { $0 == epoch } } == [1_024, 1_024, 769])
+        #expect((1...3).map { epoch in epochs.count { $0 == epoch } } == [1_024, 960, 833])
         #expect(try await domain.filesystem(group).get("/long") == content)
       }
     }

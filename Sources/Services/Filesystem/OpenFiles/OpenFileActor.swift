@@ -90,6 +90,10 @@ struct OpenFileActor: AsyncActorBehaviour {
       let memory = await self.parts.core.content.writeMemory.reserveLargeCommit(at: self.parts.core.member)
     else { return nil }
     defer { withExtendedLifetime(memory) {} }
+    let start: ContinuousClock.Instant = .now
+    defer {
+      self.wasFast = WriteMemory.wasFast(byteCount: joined.writes.reduce(0) { $0 + $1.data.count }, since: start)
+    }
     do throws(FilesystemError) {
       let info: FileInfo? = try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
         try await joined.commit(to: self.file, under: lock, self.parts)
@@ -118,9 +122,9 @@ struct OpenFileActor: AsyncActorBehaviour {
     // With such a lock, the cluster has a newer fencing token than this process, and would refuse the write.
     await self.releaseUnconfirmedLocks()
     let lock = try self.file.heldLock(at: self.now())
+    if let info = try await self.writeJoined(write, under: lock) { return info }
     let start: ContinuousClock.Instant = .now
     defer { self.wasFast = WriteMemory.wasFast(byteCount: FileWrites.openFileWriteByteCountMax, since: start) }
-    if let info = try await self.writeJoined(write, under: lock) { return info }
     do throws(FilesystemError) {
       let info = try await Retry.whileBusy { () async throws(FilesystemError) in
         try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
