@@ -21,7 +21,7 @@ class Writes:
 
 
 def write_until(is_over: Callable[[], bool], cluster: Cluster, member: Member, directory: str) -> Writes:
-    """Creates small files, one at a time."""
+    """Creates small files, one at a time, and at least one."""
     keys = [(cluster.profile / name).read_bytes() for name in ("root.pem", "key.pem", "credential.pem")]
     options = [("grpc.ssl_target_name_override", member.log.read_text().split("tls.name=")[1].split()[0])]
     writes = Writes()
@@ -30,7 +30,7 @@ def write_until(is_over: Callable[[], bool], cluster: Cluster, member: Member, d
         write: grpc.StreamUnaryMultiCallable[bytes, bytes] = channel.stream_unary(
             "/blocktree.v1.FilesystemService/Write"
         )
-        while not is_over():
+        while not (writes.milliseconds or writes.errors) or not is_over():
             header = WriteHeader(path=f"{directory}/{uuid.uuid4().hex}", write_mode=WRITE_MODE_CREATE)
             request = WriteRequest(header=header, data=b"x" * SMALL_BYTES)
             began = time.monotonic()
