@@ -15,7 +15,7 @@ struct DeferringMountTests {
     mkdir -p source/{a,b,c}/sub
     for name in source/{a,b,c}/{,sub/}{1..20}; do echo $name > $name; done
     : > source/a/empty
-    chmod 444 source/a/1*; chmod 660 source/b/1*; chmod 555 source/c/sub
+    chmod 444 source/a/1*; chmod 660 source/b/1*; chmod 750 source/c/sub
     find source -exec touch --date 2020-01-01 {} +
     tar cf source.tar -C source .
     """

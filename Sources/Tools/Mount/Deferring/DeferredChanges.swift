@@ -52,7 +52,8 @@ package final class DeferredChanges: Sendable {
   private static let countMax: Int = 256
   private static let filesPerBatch: Int = 64
   /// How long closed files and attributes wait for further changes.
-  private static let delay: Duration = .milliseconds(400)
+  private static let delay: Duration = .milliseconds(800)
+  private static let tick: Duration = .milliseconds(100)
 
   private let tree: ClientTree
   private let root: TreePath
@@ -216,18 +217,20 @@ package final class DeferredChanges: Sendable {
   private func startTimerIfNeeded() {
     if self.state.withLock({ exchange(&$0.hasTimer, with: true) }) { return }
     self.backgroundWork.start {
-      repeat { try? await Task.sleep(for: Self.delay / 4) } while self.sendOldChanges()
+      repeat { try? await Task.sleep(for: Self.tick) } while self.sendOldChanges()
     }
   }
 
   /// Returns whether any changes remain.
   private func sendOldChanges() -> Bool {
-    let (limit, openLimit) = (Instant.now - Self.delay, Instant.now - MountLimits.writeBufferingTime)
-    let due: Set<DirectoryReference> = self.state.withLock { state in
-      Set(state.files.values.filter { !$0.isSent && !$0.isOpen && $0.createdAt <= limit }.map(\.name.directory))
+    let now: Instant = .now
+    let isDue: Bool = self.state.withLock { state in
+      state.files.values.contains { !$0.isSent && !$0.isOpen && now - $0.createdAt >= Self.delay }
+        || state.attributes.values.contains { !$0.isSent && now - $0.createdAt >= Self.delay }
     }
-    self.sendFiles { $0.isOpen ? $0.createdAt <= openLimit : due.contains($0.name.directory) }
-    for (id, pending) in self.state.withLock({ $0.attributes }) where pending.createdAt <= limit {
+    // Younger changes go with the oldest one, because directories can share a commit, too.
+    self.sendFiles { $0.isOpen ? now - $0.createdAt >= MountLimits.writeBufferingTime : isDue }
+    for (id, pending) in self.state.withLock({ $0.attributes }) where isDue && now - pending.createdAt >= Self.tick {
       self.sendAttributes(of: id)
     }
     return self.state.withLock { state in
