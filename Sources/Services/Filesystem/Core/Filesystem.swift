@@ -365,6 +365,8 @@ package final class Filesystem: Sendable {
     }
     var outcomes: [RequestOutcome] = []
     loop: for request in requests {
+      // Heartbeats share this thread.
+      if outcomes.count % 8 == 7 { await Task.yield() }
       let before = edit
       do throws(FilesystemError) {
         if let operation = request.operation {

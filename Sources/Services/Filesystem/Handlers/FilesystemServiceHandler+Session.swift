@@ -97,8 +97,18 @@ struct FilesystemSession: SessionService {
       let result = self.traces == nil ? await self.perform(operation) : await self.performTraced(operation)
       return answers.send(result, for: 0)
     }
+    // Hundreds of operations in one turn of the event loop would delay heartbeats. But operations on open files must
+    // begin before those of the next message.
+    let isPaced: Bool = operations.allSatisfy {
+      switch $0.operation {
+      case .write(let write): write.header.openFile.isEmpty
+      case .read(let read): read.openFile.isEmpty
+      default: false
+      }
+    }
     await withDiscardingTaskGroup { tasks in
       for (index, operation) in operations.enumerated() {
+        if isPaced, index % 4 == 3 { await Task.yield() }
         tasks.addTask {
           let result = self.traces == nil ? await self.perform(operation) : await self.performTraced(operation)
           answers.send(result, for: index)

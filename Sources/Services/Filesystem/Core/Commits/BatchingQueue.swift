@@ -43,7 +43,11 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     case .lead: break
     }
     // Requests that arrived together with this one are ready to run. Let them join.
-    await Task.yield()
+    var (former, count): (Int, Int) = (-1, 0)
+    while count > former, count < self.requestsPerBatchMax - 1 {
+      await Task.yield()
+      (former, count) = (count, self.state.withLock { $0.waiting.count })
+    }
     let others = self.takeBatch()
     let responses = await work([request] + others.compactMap(\.request))
     assert(responses.count == others.count + 1)
