@@ -28,6 +28,7 @@ extension Replica {
   var storageStallDeadline: Instant {
     guard self.isWritable, let waitingSince = self.writeTracker.oldestPendingWriteTime else { return .never }
     return max(waitingSince, self.writableSince).advanced(by: self.timing.storageStallLimit)
+      .advanced(by: self.writeTracker.transferAllowance)
   }
 
   mutating func setStorageStalled(_ isStalled: Bool, into effects: inout [Effect]) {

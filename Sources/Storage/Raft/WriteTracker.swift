@@ -10,6 +10,9 @@ package struct WriteTracker: Hashable, Sendable {
     var through: LogIndex  // The last entry that this write makes durable. A truncation lowers it.
     var carriesHardState: Bool
     var submittedAt: Instant
+    /// The values of `durableByteCount` and `submittedByteCount` after this write was issued.
+    var durableByteCount: UInt64
+    var submittedByteCount: UInt64
   }
 
   /// Entries through this index are durable, and belong to the present log.
@@ -20,6 +23,11 @@ package struct WriteTracker: Hashable, Sendable {
   private var hardStateIsDirty = false
   private var pending: [Pending] = []
   private var lastID: UInt64 = 0
+  private var submittedByteCount: UInt64 = 0
+  private var durableByteCount: UInt64 = 0
+
+  private static let slowDiskBytesPerSecond: UInt64 = 3 << 20
+  private static let transferSecondsMax: UInt64 = 10
 
   package init(persisted: LogIndex) {
     self.persisted = persisted
@@ -60,6 +68,14 @@ package struct WriteTracker: Hashable, Sendable {
   /// When the oldest unfinished write was issued.
   package var oldestPendingWriteTime: Instant? { self.pending.first?.submittedAt }
 
+  /// Nanoseconds that a slow disk needs for the entries that the oldest unfinished write may wait for. Later writes
+  /// count too, because they can share its sync.
+  var transferAllowance: UInt64 {
+    guard let oldest = self.pending.first else { return 0 }
+    let seconds: UInt64 = (self.submittedByteCount &- oldest.durableByteCount) / Self.slowDiskBytesPerSecond
+    return min(seconds, Self.transferSecondsMax) * 1_000_000_000
+  }
+
   package func hasUnwrittenState(through last: LogIndex) -> Bool {
     self.hardStateIsDirty || self.truncation != nil || self.nextEntryToWrite <= last
   }
@@ -72,9 +88,11 @@ package struct WriteTracker: Hashable, Sendable {
       id: WriteID(self.lastID), hardState: self.hardStateIsDirty ? hardState : nil, truncation: self.truncation,
       firstIndex: self.nextEntryToWrite,
       entries: log.headers(from: self.nextEntryToWrite, countMax: .max, byteCountMax: .max))
+    for entry in write.entries { self.submittedByteCount &+= UInt64(clamping: entry.byteCount) }
     self.pending.append(
       Pending(
-        id: write.id, through: log.lastIndex, carriesHardState: self.hardStateIsDirty, submittedAt: now))
+        id: write.id, through: log.lastIndex, carriesHardState: self.hardStateIsDirty, submittedAt: now,
+        durableByteCount: self.durableByteCount, submittedByteCount: self.submittedByteCount))
     self.hardStateIsDirty = false
     self.truncation = nil
     self.nextEntryToWrite = log.lastIndex.next
@@ -86,6 +104,7 @@ package struct WriteTracker: Hashable, Sendable {
     guard id.rawValue <= self.lastID else { return false }
     while let first = self.pending.first, first.id <= id {
       self.persisted = max(self.persisted, first.through)
+      self.durableByteCount = first.submittedByteCount
       self.pending.removeFirst()
     }
     return true

@@ -183,4 +183,18 @@ struct RaftDiskTests {
     for term: UInt64 in 5..<3000 { subject.hear(2, Term(term), .voteRequest(last: .zero, isTransfer: true)) }
     #expect(subject.step(.persisted(WriteID(rawValue: 2995))).sent.count == 1)
   }
+
+  @Test("A large write may take longer before the disk counts as stalled", arguments: [(1, 1), (15, 6), (60, 11)])
+  func largeWrite(mebibytes: Int, seconds: Int) throws {
+    var subject = try Subject(of: [1])
+    subject.step(.wake)
+    subject.persistsAtOnce = false
+    subject.step(.propose(1, byteCount: mebibytes << 20))
+    subject.milliseconds += UInt64(seconds * 1_000 - 100)
+    subject.step(.wake)
+    #expect(subject.replica.role == .leader)
+    subject.milliseconds += 200
+    subject.step(.wake)
+    #expect(subject.replica.role != .leader)
+  }
 }
