@@ -67,9 +67,13 @@ struct DeferringMountTests {
       try await MountedFolder.with("/tree", profile: cluster.profileDirectory, ["--read-only"]) { plain in
         try await MountedFolder.with("/tree", profile: cluster.profileDirectory, ["--defer"]) { folder in
           for (name, options) in [("root", ""), ("user", "--no-same-owner --no-same-permissions")] {
-            let before: UInt64 = try await entryCount()
-            try await shell.succeed("umask 002; tar xf source.tar \(options) -C \(folder)/\(name); sync \(folder)")
-            #expect(try await entryCount() - before <= 60, "\(name)")
+            // Batches are limited in time, so they are small while the machine is very busy.
+            try await eventually("120 files take at most 60 entries") {
+              try await shell.succeed("rm -rf \(folder)/\(name)/{a,b,c}")
+              let before: UInt64 = try await entryCount()
+              try await shell.succeed("umask 002; tar xf source.tar \(options) -C \(folder)/\(name); sync \(folder)")
+              return try await entryCount() - before <= 60
+            }
             try await shell.succeed(
               #"""
               list() { find $1 -mindepth 1 -printf '%P %m %T@\n' | sort; }
