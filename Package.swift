@@ -41,6 +41,7 @@ extension Target.Dependency {
   static let hashTree = product(name: "HashTreeCollections", package: "swift-collections")
   static let httpTypes = product(name: "HTTPTypes", package: "swift-http-types")
   static let hummingbird = product(name: "HummingbirdCore", package: "hummingbird")
+  static let hummingbirdTLS = product(name: "HummingbirdTLS", package: "hummingbird")
   static let lifecycle = product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
   static let logging = product(name: "Logging", package: "swift-log")
   static let nioCore = product(name: "NIOCore", package: "swift-nio")
@@ -268,8 +269,8 @@ package.targets += folder(
     module(
       "Web",
       [
-        "Administration", "BlocktreeClient", "Support", "Trees", "Trust", .httpTypes, .hummingbird, .lifecycle,
-        .logging, .nioCore, .nioHTTP1, .nioPosix,
+        "Administration", "BlocktreeClient", "Support", "Trees", "Trust", .httpTypes, .hummingbird, .hummingbirdTLS,
+        .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL,
       ],
       settings: directing),
   ])

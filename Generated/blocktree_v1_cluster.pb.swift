@@ -564,7 +564,7 @@ public nonisolated struct Blocktree_V1_ClusterCatchUp: Sendable {
   /// Whether the last attempt has failed because the member's disk has too little room. The leader retries.
   public var lacksSpace: Bool = false
 
-  /// With `lacks_space`: the member needs at least so many more bytes; 0 if unknown.
+  /// With `lacks_space`: the member needs about so many more bytes; 0 if unknown.
   public var missingBytes: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

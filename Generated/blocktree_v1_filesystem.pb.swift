@@ -719,6 +719,16 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._holeBytes = newValue}
   }
 
+  /// For a shared folder: its people. Absent for the files and directories in it.
+  public var share: Blocktree_V1_Share {
+    get {_storage._share ?? Blocktree_V1_Share()}
+    set {_uniqueStorage()._share = newValue}
+  }
+  /// Returns true if `share` has been explicitly set.
+  public var hasShare: Bool {_storage._share != nil}
+  /// Clears the value of `share`. Subsequent reads from it will return its default value.
+  public mutating func clearShare() {_uniqueStorage()._share = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -4116,7 +4126,7 @@ nonisolated extension Blocktree_V1_LeaseRecallKind: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -4144,6 +4154,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _directoryCount: UInt32? = nil
     var _trash: Blocktree_V1_TrashRule? = nil
     var _holeBytes: UInt64 = 0
+    var _share: Blocktree_V1_Share? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4179,6 +4190,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _directoryCount = source._directoryCount
       _trash = source._trash
       _holeBytes = source._holeBytes
+      _share = source._share
     }
   }
 
@@ -4222,6 +4234,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         case 23: try { try decoder.decodeSingularUInt32Field(value: &_storage._directoryCount) }()
         case 24: try { try decoder.decodeSingularMessageField(value: &_storage._trash) }()
         case 25: try { try decoder.decodeSingularUInt64Field(value: &_storage._holeBytes) }()
+        case 26: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
         default: break
         }
       }
@@ -4309,6 +4322,9 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       if _storage._holeBytes != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._holeBytes, fieldNumber: 25)
       }
+      try { if let v = _storage._share {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 26)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4343,6 +4359,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._directoryCount != rhs_storage._directoryCount {return false}
         if _storage._trash != rhs_storage._trash {return false}
         if _storage._holeBytes != rhs_storage._holeBytes {return false}
+        if _storage._share != rhs_storage._share {return false}
         return true
       }
       if !storagesAreEqual {return false}

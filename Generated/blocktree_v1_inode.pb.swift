@@ -504,6 +504,16 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   /// Clears the value of `modified`. Subsequent reads from it will return its default value.
   public mutating func clearModified() {_uniqueStorage()._modified = nil}
 
+  /// For a shared folder, from format level 3: its people. Only a filesystem service may set or change it.
+  public var share: Blocktree_V1_Share {
+    get {_storage._share ?? Blocktree_V1_Share()}
+    set {_uniqueStorage()._share = newValue}
+  }
+  /// Returns true if `share` has been explicitly set.
+  public var hasShare: Bool {_storage._share != nil}
+  /// Clears the value of `share`. Subsequent reads from it will return its default value.
+  public mutating func clearShare() {_uniqueStorage()._share = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1145,7 +1155,7 @@ nonisolated extension Blocktree_V1_SealedEpochKey: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AttributesPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0\u{1}share\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -1167,6 +1177,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
     var _extendedAttributes: Data = Data()
     var _accessed: Blocktree_V1_FileTime? = nil
     var _modified: Blocktree_V1_FileTime? = nil
+    var _share: Blocktree_V1_Share? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1196,6 +1207,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       _extendedAttributes = source._extendedAttributes
       _accessed = source._accessed
       _modified = source._modified
+      _share = source._share
     }
   }
 
@@ -1233,6 +1245,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         case 17: try { try decoder.decodeSingularBytesField(value: &_storage._extendedAttributes) }()
         case 18: try { try decoder.decodeSingularMessageField(value: &_storage._accessed) }()
         case 19: try { try decoder.decodeSingularMessageField(value: &_storage._modified) }()
+        case 20: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
         default: break
         }
       }
@@ -1302,6 +1315,9 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       try { if let v = _storage._modified {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
       } }()
+      try { if let v = _storage._share {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1330,6 +1346,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         if _storage._extendedAttributes != rhs_storage._extendedAttributes {return false}
         if _storage._accessed != rhs_storage._accessed {return false}
         if _storage._modified != rhs_storage._modified {return false}
+        if _storage._share != rhs_storage._share {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -128,7 +128,7 @@ public nonisolated struct Blocktree_V1_InstallResponse: Sendable {
   /// With differences: bytes of the snapshot's sectors and tree nodes that the receiver is known to have.
   public var presentByteCount: UInt64 = 0
 
-  /// Before NO_SPACE: the receiver needs at least so many more bytes of disk space; 0 if unknown.
+  /// Before NO_SPACE: the receiver needs about so many more bytes of disk space; 0 if unknown.
   public var missingByteCount: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

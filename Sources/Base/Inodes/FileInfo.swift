@@ -11,6 +11,8 @@ package struct FileInfo: Hashable, Sendable {
   package var version: Version
   package var linkCount: UInt32
   package var rules: AccessRules
+  /// For a shared folder: its people.
+  package var share: Share?
   /// Nanoseconds since 1970 UTC, like all times here.
   package var modified: Int128
   package var changed: Int64
@@ -47,6 +49,7 @@ package struct FileInfo: Hashable, Sendable {
     self.version = record.version
     self.linkCount = record.nameCount
     self.rules = attributes.rules
+    self.share = attributes.share
     self.modified = record.modified
     self.changed = record.changed
     self.accessed = record.accessed
@@ -83,8 +86,9 @@ package struct FileInfo: Hashable, Sendable {
   /// Approximate bytes in a message.
   package var messageByteCount: Int {
     let readcapsByteCount = self.readcapHolders.reduce(0) { $0 + 8 + $1.bytes.count }
+    let baseByteCount: Int = 144 + (self.share?.messageByteCount ?? 0)
     return self.rules.entries.reduce(
-      144 + self.rules.owner.bytes.count + self.rules.group.bytes.count + readcapsByteCount
+      baseByteCount + self.rules.owner.bytes.count + self.rules.group.bytes.count + readcapsByteCount
     ) { sum, entry in
       switch entry.subject {
       case .principal(let path), .group(let path): sum + 16 + path.bytes.count

@@ -250,6 +250,10 @@ extension AttributesPart: RecordPart {
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
     self.servedByGeneration = message.servedByGeneration == 0 ? nil : Generation(message.servedByGeneration)
     self.isCutOff = message.cutOff
+    if message.hasShare {
+      guard self.type == .directory else { throw .malformed("share") }
+      self.share = try Share(message.share)
+    }
     self.extendedAttributes = Array(message.extendedAttributes)
   }
 
@@ -277,6 +281,7 @@ extension AttributesPart: RecordPart {
     message.actingFor = self.actingFor?.description ?? ""
     message.servedByGeneration = self.servedByGeneration?.rawValue ?? 0
     message.cutOff = self.isCutOff
+    if let share { message.share = share.message }
     message.extendedAttributes = Data(self.extendedAttributes)
     return try message.encodedBody(field: "attributes")
   }
@@ -430,6 +435,7 @@ extension FileInfo {
       $0.keyEpoch = self.keyEpoch
       $0.readcaps = self.readcapHolders.map(\.description)
       $0.isCutOff = self.isCutOff
+      if let share = self.share { $0.share = share.message }
       if let unix = self.unix { $0.unix = unix.message }
       if let count = self.directoryCount { $0.directoryCount = count }
       if let trash = self.trash { $0.trash = trash.message }

@@ -86,6 +86,8 @@ package struct AttributesPart: Hashable, Sendable {
   package var version: Version
   package var type: FileType
   package var rules: AccessRules
+  /// For a shared folder: its people.
+  package var share: Share?
   /// Keys sealed to principals.
   package var readcaps: [Readcap] = []
   /// Nanoseconds since 1970 UTC, like all times here.

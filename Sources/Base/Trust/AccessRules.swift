@@ -35,6 +35,9 @@ package enum CallerIdentity: Hashable, Sendable {
     case .principal(let path), .process(let path): path
     }
   }
+
+  /// Whether a readcap for this principal gives the caller access.
+  package func usesKey(of holder: TreePath) -> Bool { holder == self.path }
 }
 
 extension VerifiedCredential {

@@ -849,7 +849,7 @@ type ClusterCatchUp struct {
 	SentBytes uint64 `protobuf:"varint,4,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
 	// Whether the last attempt has failed because the member's disk has too little room. The leader retries.
 	LacksSpace bool `protobuf:"varint,5,opt,name=lacks_space,json=lacksSpace,proto3" json:"lacks_space,omitempty"`
-	// With `lacks_space`: the member needs at least so many more bytes; 0 if unknown.
+	// With `lacks_space`: the member needs about so many more bytes; 0 if unknown.
 	MissingBytes uint64 `protobuf:"varint,6,opt,name=missing_bytes,json=missingBytes,proto3" json:"missing_bytes,omitempty"`
 }
 

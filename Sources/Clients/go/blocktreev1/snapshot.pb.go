@@ -234,7 +234,7 @@ type InstallResponse struct {
 	QueriesEnded bool `protobuf:"varint,6,opt,name=queries_ended,json=queriesEnded,proto3" json:"queries_ended,omitempty"`
 	// With differences: bytes of the snapshot's sectors and tree nodes that the receiver is known to have.
 	PresentByteCount uint64 `protobuf:"varint,7,opt,name=present_byte_count,json=presentByteCount,proto3" json:"present_byte_count,omitempty"`
-	// Before NO_SPACE: the receiver needs at least so many more bytes of disk space; 0 if unknown.
+	// Before NO_SPACE: the receiver needs about so many more bytes of disk space; 0 if unknown.
 	MissingByteCount uint64 `protobuf:"varint,8,opt,name=missing_byte_count,json=missingByteCount,proto3" json:"missing_byte_count,omitempty"`
 }
 

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+internal import SwiftProtobuf
+package import Trust
+
+/// The people who work in a shared folder. ``PathAccess`` says what follows from it.
+package struct Share: Hashable, Sendable {
+  package enum Role: Hashable, Comparable, Sendable {
+    case reader
+    case writer
+    /// A writer who also chooses the members.
+    case manager
+  }
+
+  package struct Member: Hashable, Sendable {
+    package var person: TreePath
+    package var mayWrite: Bool
+
+    package init(_ person: TreePath, mayWrite: Bool) {
+      self.person = person
+      self.mayWrite = mayWrite
+    }
+  }
+
+  package static let membersMax: Int = 256
+
+  /// The person who made the share.
+  package var manager: TreePath
+  package var members: [Member]
+
+  package init(manager: TreePath, members: [Member] = []) {
+    self.manager = manager
+    self.members = members
+  }
+
+  /// Nil for outsiders, which include all processes.
+  package func role(of caller: CallerIdentity) -> Role? {
+    if case .process = caller { return nil }
+    guard let person = caller.path else { return nil }
+    if person == self.manager { return .manager }
+    return self.members.first { $0.person == person }.map { $0.mayWrite ? .writer : .reader }
+  }
+
+  package init(_ message: Blocktree_V1_Share) throws(RecordError) {
+    guard message.members.count <= Self.membersMax else { throw .tooLarge("share") }
+    self.init(manager: try TreePath(field: "share.manager", message.manager))
+    for member in message.members {
+      self.members.append(Member(try TreePath(field: "share.members", member.person), mayWrite: member.mayWrite))
+    }
+  }
+
+  package var message: Blocktree_V1_Share {
+    .with {
+      $0.manager = self.manager.description
+      $0.members = self.members.map { member in
+        .with { ($0.person, $0.mayWrite) = (member.person.description, member.mayWrite) }
+      }
+    }
+  }
+
+  /// Approximate bytes in a message.
+  package var messageByteCount: Int {
+    self.members.reduce(8 + self.manager.bytes.count) { $0 + 8 + $1.person.bytes.count }
+  }
+}
