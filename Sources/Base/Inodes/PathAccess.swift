@@ -69,6 +69,13 @@ package struct PathAccess: Hashable, Sendable {
     return grants.permits(missing, caller: caller)
   }
 
+  /// Whether the caller may reach and pass a directory, and has another permission for it.
+  package func permitsEntering(
+    _ directory: some AccessAttributes, with wanted: Permission, for caller: CallerIdentity
+  ) -> Bool {
+    (self.isOpen || directory.share != nil) && self.permits(wanted.union(.execute), by: directory, for: caller)
+  }
+
   /// Whether the caller has a readcap for this very file that counts.
   package func holdsKey(of file: some AccessAttributes, _ caller: CallerIdentity) -> Bool {
     // As with grants: an owner can give itself the key of a file, though not of a directory.

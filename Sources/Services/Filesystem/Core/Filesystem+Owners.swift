@@ -23,7 +23,7 @@ extension Filesystem {
   package func knownOwners() async throws(FilesystemError) -> HomeAndRootOwners {
     guard self.home.path.isRoot else {
       // Called only for its effect: it reads the records of the home and its ancestors if they are missing or stale.
-      _ = try await self.ancestorsPermit(.execute, for: .anonymous)
+      _ = try await self.accessAboveHome(for: .anonymous)
       guard let owners = self.ancestors.owners else { throw .parentUnreachable }
       return owners
     }

@@ -113,7 +113,7 @@ package struct DiscoveryPermissions: Sendable {
   ///
   /// - Throws: `parentUnreachable` when the permissions of these directories are unknown.
   package func ancestorsPermitTraversal(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
-    try await self.core.ancestorsPermit(caller == .anonymous ? [.read, .execute] : .execute, for: caller)
+    try await self.core.accessAboveHome(for: caller).isOpen
   }
 }
 

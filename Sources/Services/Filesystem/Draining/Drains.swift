@@ -61,7 +61,7 @@ package struct Drains: Sendable {
     guard self.core.home.path.isRoot || place.path != self.core.home.path else {
       throw self.core.parentRedirection(upTo: place.path == path ? nil : place.path)
     }
-    try await self.core.requireFileOrRootOwner(of: known.record, caller)
+    try await self.core.requireFileOrRootOwner(of: known.record, place.access, caller)
     guard state.type == .directory else { throw .notDirectory }
     guard let generation = try await self.generationToDrain(state, at: place.path) else {
       throw .drainRefused(.notDelegated)
@@ -439,7 +439,7 @@ package struct Drains: Sendable {
     try await self.core.requireLeadingMember()
     let (place, state, known, _) = try await self.core.resolveExistingFile(
       path, for: caller, follow: false, needsMember: true)
-    try await self.core.requireFileOrRootOwner(of: known.record, caller)
+    try await self.core.requireFileOrRootOwner(of: known.record, place.access, caller)
     // Use the path without symbolic links from here on: a changed link could lead to another owner's directory.
     let (path, file) = (place.path, state.fileID)
     self.tasks.loadTasks()

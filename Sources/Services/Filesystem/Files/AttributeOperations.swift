@@ -26,7 +26,7 @@ package struct AttributeOperations: Sendable {
       else { return nil }
       try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)
-      var info = try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+      var info = try await self.set(change, of: inode, known.record, place.access, mayWrite: mayWrite, request)
       guard info != nil, change.trash != nil else { return info }
       await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
       // Clients compare the answer with their request.
@@ -41,13 +41,14 @@ package struct AttributeOperations: Sendable {
     try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       let (inode, known) = try await self.handles.newestVersion(file)
       let mayWrite = file.permitted.contains(.write)
-      return try await self.set(change, of: inode, known.record, mayWrite: mayWrite, request)
+      return try await self.set(change, of: inode, known.record, .open, mayWrite: mayWrite, request)
     }
   }
 
   /// - Returns: nil when the record was changed meanwhile.
   private func set(
-    _ change: AttributeChange, of inode: InodeState, _ record: InodeRecord, mayWrite: Bool, _ request: OperationContext
+    _ change: AttributeChange, of inode: InodeState, _ record: InodeRecord, _ pathAccess: PathAccess, mayWrite: Bool,
+    _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo? {
     _ = try request.writingPrincipal()
     // An empty change must not update the time of the last status change.
@@ -58,7 +59,7 @@ package struct AttributeOperations: Sendable {
     if try await self.core.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
       return self.core.info(of: record, key: inode.key)
     }
-    try await self.core.requireMaySetAttributes(change, of: record, mayWrite: mayWrite, request)
+    try await self.core.requireMaySetAttributes(change, of: record, pathAccess, mayWrite: mayWrite, request)
     var edit = Edit(self.core, caller: request.caller)
     edit.mayShareCommit = true
     try await edit.complete(request.identifiedOperation, about: record.fileID)

@@ -190,7 +190,7 @@ package struct Grants: Sendable {
     of record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity
   ) async throws(FilesystemError) {
     try self.core.requirePermission([], of: record, at: place, for: caller)
-    try await self.core.requireFileOrRootOwner(of: record, caller)
+    try await self.core.requireFileOrRootOwner(of: record, place.access, caller)
   }
 
   /// Throws if a cut-off directory would have no readcap left that can get the next key, because its data would be

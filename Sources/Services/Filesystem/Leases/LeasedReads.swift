@@ -66,7 +66,7 @@ struct LeasedReads: Sendable {
   ) async -> LeaseGrant? {
     // Recalls reveal when files in the directory change, as a watch does.
     guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
-      place.access == .open, self.core.permits([.read, .execute], directory, caller)
+      place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
     else { return nil }
     // No recall would report the change of a symbolic link on the way, or of a directory in another cluster. For the
     // home and the directories above it, see `rulesAboveLeases(for:)`.
@@ -84,7 +84,7 @@ struct LeasedReads: Sendable {
   /// Leases must end when this value changes.
   func rulesAboveLeases(for caller: CallerIdentity) async throws(FilesystemError) -> [Version] {
     // This refreshes the copies of their records.
-    _ = try await self.core.ancestorsPermit(.execute, for: caller)
+    _ = try await self.core.accessAboveHome(for: caller)
     return self.core.ancestors.records.flatMap { [$0.attributes.part.version, $0.links.part.version] }
   }
 }

@@ -194,7 +194,7 @@ package struct Creations: Sendable {
       // Under another name, a version would not be closed with its file, and could be changed.
       if state.type == .file, let item = TrashName(entry.name), item.kind != .removed { throw .permissionDenied }
       // A link prevents a file's deletion, so adding one needs write permission, except for the owner.
-      let isOwn = record.attributes.part.rules.owner == request.caller.path
+      let isOwn = place.access.hasOwnerRights(for: record.attributes.part, request.caller)
       try self.core.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)
       try await edit.requireNoMoreReaders(
         of: state.fileID, from: place.directories, to: newPlace.directories, isAccepted: acceptsReaders)

@@ -58,7 +58,7 @@ package struct Listings: Sendable {
       items = try await self.trash.items(
         page.entries, in: state, known.record, at: place, withChanges: withInfo, for: caller)
     }
-    let isOpen = place.access == .open && self.core.permits(.execute, known.record, caller)
+    let access: PathAccess = place.access.entering(known.record.attributes.part, for: caller)
     let isReadable = place.callerHoldsKey || self.core.holdsReadcap(caller, known.record)
     var entries: [ListedEntry] = []
     entries.reserveCapacity(page.entries.count)
@@ -74,13 +74,10 @@ package struct Listings: Sendable {
         // Skip entries that were removed meanwhile.
         guard let description = try await self.describeEntry(entry, in: state) else { continue }
         // Add a description only if the caller could get it with `stat`.
-        let isShown = isOpen || isReadable && entry.key != nil
+        let isShown = access.isOpen || isReadable && entry.key != nil
         switch description {
         case .info(let info):
-          let isOwn =
-            info.rules.isVisibleBelowClosedDirectory(to: caller)
-            || caller.path.map { info.readcapHolders.contains($0) } ?? false
-          if isShown || isOwn { listed.info = info }
+          if isShown || access.reveals(info, to: caller) { listed.info = info }
         case .damaged: listed.isDamaged = isShown
         case .unreachable: break
         }

@@ -64,7 +64,7 @@ package struct Removals: Sendable {
         if keeping != .nothing, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
         try await edit.requireUnchanged(entry, if: kind)
         if try await edit.removeDanglingEntry(entry, from: parent) { return nil }
-        try await edit.checkSticky(entry.fileID, in: parent)
+        try await edit.checkSticky(entry.fileID, in: parent, place.access)
         if entry.type == .directory, kind == .file { throw .isDirectory }
         if entry.type != .directory, kind == .directory { throw .notDirectory }
         try await displacement.remove(entry, in: parent, &edit)
@@ -193,11 +193,9 @@ extension Edit {
   }
 
   /// In a sticky directory, only the owner of the file or of the directory may remove or rename a file.
-  mutating func checkSticky(_ file: FileID, in parent: InodeState) async throws(FilesystemError) {
-    let rules = try self.originalRecord(of: parent).attributes.part.rules
-    guard rules.mode.rawValue & 0o1000 != 0, let path = self.caller.path, rules.owner != path else {
-      return
-    }
+  mutating func checkSticky(_ file: FileID, in parent: InodeState, _ access: PathAccess) async throws(FilesystemError) {
+    let directory = try self.originalRecord(of: parent).attributes.part
+    guard access.isSticky(directory, for: self.caller), let path = self.caller.path else { return }
     let owner = try await self.draft(file).currentAttributes?.rules.owner
     guard owner == path else { throw .permissionDenied }
   }

@@ -50,7 +50,7 @@ package struct Renames: Sendable {
         throw .alreadyExists
       }
       // Having the key lets the caller see that the name is free, but not add an entry.
-      guard target.access == .open || target.found != nil else { throw .permissionDenied }
+      guard target.access.isOpen || target.found != nil else { throw .permissionDenied }
       try Filesystem.requireOutsideTrash(target.path)
       let version = exchanges && sourceParent.fileID == targetParent.fileID ? TrashName(sourceName) : nil
       let restoresVersion = version?.original == targetName && moved.state.type == .file
@@ -127,7 +127,7 @@ package struct Renames: Sendable {
     try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
     guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
     guard entry.type != .credential else { throw .wrongType }
-    try await edit.checkSticky(entry.fileID, in: rename.from)
+    try await edit.checkSticky(entry.fileID, in: rename.from, rename.sourceAccess)
     // Read the record, which is the result if nothing needs to change.
     _ = try await edit.draft(entry.fileID)
     if rename.from.fileID == rename.to.fileID, rename.fromName == rename.toName { return entry.fileID }
@@ -171,7 +171,7 @@ package struct Renames: Sendable {
     _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard other.type != .credential else { throw .wrongType }
-    try await edit.checkSticky(other.fileID, in: rename.to)
+    try await edit.checkSticky(other.fileID, in: rename.to, rename.targetAccess)
     try await self.requireMovable(other, rename.reversed, &edit)
     var sides: [(entry: DirectoryEntry, rename: Rename, attributes: AttributesPart, history: FileHistory)] = []
     for (entry, rename) in [(entry, rename), (other, rename.reversed)] {
@@ -202,7 +202,7 @@ package struct Renames: Sendable {
       throw .keyOutdated(target.fileID)
     }
     if try await edit.removeDanglingEntry(target, from: rename.to) { return false }
-    try await edit.checkSticky(target.fileID, in: rename.to)
+    try await edit.checkSticky(target.fileID, in: rename.to, rename.targetAccess)
     if try displacement.keepsContents() {
       guard target.fileID == rename.checkedTarget else { throw .keyOutdated(target.fileID) }
     } else if (entry.type == .directory) != (target.type == .directory) {
@@ -325,8 +325,8 @@ struct Rename: Sendable {
   var inheritance: ReplacedFileInheritance?
   /// Whether the caller may pass all directories on the way to the old parent, and in `targetAccess` to the new
   /// one.
-  let sourceAccess: Access
-  let targetAccess: Access
+  let sourceAccess: PathAccess
+  let targetAccess: PathAccess
   /// The new parent's own name when the path was looked up.
   var targetParentName: FoundDirectoryName?
   /// The directories in the trash that contain the old name, each with its parent.

@@ -41,7 +41,7 @@ extension ContentChange {
     guard var change = self.requestedAttributes else { return nil }
     let clearsSetID = change.clearsSetID
     change.clearsSetID = false
-    try await filesystem.requireMaySetAttributes(change, of: record, mayWrite: true, request)
+    try await filesystem.requireMaySetAttributes(change, of: record, .open, mayWrite: true, request)
     let part = record.attributes.part
     let mode = change.mode ?? part.rules.mode
     if clearsSetID, mode != mode.withoutEffectiveSetID || !part.extendedAttributes.isEmpty {
@@ -50,7 +50,7 @@ extension ContentChange {
       cleared.mode = change.mode?.withoutEffectiveSetID
       // If the caller may not set the mode, the set-user-ID and set-group-ID bits stay.
       do throws(FilesystemError) {
-        try await filesystem.requireMaySetAttributes(cleared, of: record, mayWrite: true, request)
+        try await filesystem.requireMaySetAttributes(cleared, of: record, .open, mayWrite: true, request)
         change = cleared
       } catch {
         guard case .permissionDenied = error else { throw error }

@@ -19,13 +19,12 @@ struct RemovalRights: Sendable {
     guard let record = try await self.filesystem.newestVersion(parent)?.record else {
       throw .keyOutdated(parent.fileID)
     }
-    let (rules, access) = (record.attributes.part.rules, place.access)
-    guard access.permits([.write, .execute], by: rules, for: caller),
-      let entry = found.entry, try await self.mayRemove(entry, in: record, caller)
+    guard place.access.permits([.write, .execute], by: record.attributes.part, for: caller),
+      let entry = found.entry, try await self.mayRemove(entry, in: record, place.access, caller)
     else { throw .permissionDenied }
-    var directories = [found.state]
+    var directories = [(found.state, place.access)]
     var count = 0
-    while let state = directories.popLast() {
+    while let (state, access) = directories.popLast() {
       var (scan, isMissing) = (DirectoryScan(state), true)
       var isCounted = false
       while let page = try await self.filesystem.nextPage(of: &scan) {
@@ -44,7 +43,7 @@ struct RemovalRights: Sendable {
         for child in entries where child.type == .directory {
           let below = try await self.filesystem.state(of: child)
           guard below.key != nil else { throw .notEmptyForTrash("PERMISSION") }
-          directories.append(below)
+          directories.append((below, access.entering(record.attributes.part, for: caller)))
         }
       }
       // The directory was removed meanwhile.
@@ -54,22 +53,20 @@ struct RemovalRights: Sendable {
 
   /// Whether a caller may list a directory and remove all of its entries.
   private func mayRemove(
-    _ entries: [DirectoryEntry], in directory: InodeRecord, _ caller: CallerIdentity, access: Access
+    _ entries: [DirectoryEntry], in directory: InodeRecord, _ caller: CallerIdentity, access: PathAccess
   ) async throws(FilesystemError) -> Bool {
-    let rules = directory.attributes.part.rules
-    guard access.permits([.read, .write, .execute], by: rules, for: caller) else {
+    guard access.permits([.read, .write, .execute], by: directory.attributes.part, for: caller) else {
       return false
     }
-    for entry in entries where try await !self.mayRemove(entry, in: directory, caller) { return false }
+    for entry in entries where try await !self.mayRemove(entry, in: directory, access, caller) { return false }
     return true
   }
 
   /// Whether a caller with write permission for a directory may remove this entry. Matters for sticky directories.
   func mayRemove(
-    _ entry: DirectoryEntry, in directory: InodeRecord, _ caller: CallerIdentity
+    _ entry: DirectoryEntry, in directory: InodeRecord, _ access: PathAccess, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Bool {
-    let rules = directory.attributes.part.rules
-    guard rules.mode.isSticky, rules.owner != caller.path else { return true }
+    guard access.isSticky(directory.attributes.part, for: caller) else { return true }
     return try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.rules.owner == caller.path
   }
 }

@@ -115,7 +115,7 @@ struct Trash: Sendable {
     _ entries: [DirectoryEntry], in directory: InodeState, _ record: InodeRecord, at place: ResolvedPath,
     withChanges: Bool, for caller: CallerIdentity
   ) async throws(FilesystemError) -> [PathComponent: TrashItem] {
-    guard place.access == .open, self.filesystem.permits([.write, .execute], record, caller) else {
+    guard place.access.permitsEntering(record.attributes.part, with: .write, for: caller) else {
       throw .permissionDenied
     }
     let keptSeconds = try await self.retentionSeconds(at: place)
@@ -126,7 +126,7 @@ struct Trash: Sendable {
       for entry in entries {
         // Items that are being deleted cannot be restored.
         guard let name = TrashName(entry.name), !name.isCondemned,
-          try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, caller)
+          try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, place.access, caller)
         else { continue }
         var item = TrashItem(name, under: keptSeconds)
         if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }

@@ -65,11 +65,11 @@ extension Edit {
       try upload.replaced?.requireUnchanged(
         present.fileID, at: old.old?.version ?? .absent, lastChange: oldContent.plainVersion)
       // Another file may have taken the name since the path was resolved.
-      if isLink || !upload.access.permits(.write, by: oldRules, for: self.caller) {
+      if isLink || !upload.access.permits(.write, by: oldAttributes, for: self.caller) {
         guard isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }
         // Replacing the name needs the same permissions as a rename.
         try self.requirePermission([.write, .execute], in: upload.parent, upload.access)
-        try await self.checkSticky(present.fileID, in: upload.parent)
+        try await self.checkSticky(present.fileID, in: upload.parent, upload.access)
       }
       // The new file keeps the permissions, key holders and extended attributes of the replaced one.
       if !isLink {

@@ -27,7 +27,7 @@ package struct Upload: Sendable {
   /// The directory's own name at the last path lookup.
   var parentName: FoundDirectoryName?
   /// Whether the caller may pass all directories on the way.
-  var access: Access
+  var access: PathAccess
   let mustBeNew: Bool
   let takesName: Bool
   let replaced: ExpectedFile?

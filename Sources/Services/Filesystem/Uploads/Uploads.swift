@@ -79,7 +79,7 @@ package struct Uploads: Sendable {
     _ request: OperationContext
   ) async throws(FilesystemError) -> Bool {
     guard let found = place.found else {
-      guard try await self.requireNameChangePermission(in: parent, request.caller) else { return false }
+      guard try await self.requireNameChangePermission(in: parent, place.access, request.caller) else { return false }
       if replaced != nil, try await !self.wasAlreadyPerformed(request, in: parent) { throw .fileChanged }
       return true
     }
@@ -89,8 +89,8 @@ package struct Uploads: Sendable {
       throw .alreadyExists
     }
     if takesName, found.state.type == .symbolicLink {
-      guard place.access == .open else { throw .permissionDenied }
-      return try await self.requireNameChangePermission(in: parent, request.caller)
+      guard place.access.isOpen else { throw .permissionDenied }
+      return try await self.requireNameChangePermission(in: parent, place.access, request.caller)
     }
     guard found.state.type == .file else { throw .wrongType }
     guard let known = try await self.core.newestVersion(found.state) else {
@@ -98,10 +98,10 @@ package struct Uploads: Sendable {
       return false
     }
     let rules = known.record.attributes.part.rules
-    if takesName, place.access == .open, rules.owner == request.caller.path,
-      !self.core.permits(.write, known.record, request.caller)
+    if takesName, place.access.isOpen, rules.owner == request.caller.path,
+      !place.access.permits(.write, by: known.record.attributes.part, for: request.caller)
     {
-      return try await self.requireNameChangePermission(in: parent, request.caller)
+      return try await self.requireNameChangePermission(in: parent, place.access, request.caller)
     }
     do throws(FilesystemError) {
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
@@ -126,10 +126,12 @@ package struct Uploads: Sendable {
 
   /// Requires that a caller may add and remove names in a directory; false when the directory was removed.
   private func requireNameChangePermission(
-    in directory: InodeState, _ caller: CallerIdentity
+    in directory: InodeState, _ access: PathAccess, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Bool {
     guard let known = try await self.core.newestDirectory(directory) else { return false }
-    guard self.core.permits([.write, .execute], known.record, caller) else { throw .permissionDenied }
+    guard access.permits([.write, .execute], by: known.record.attributes.part, for: caller) else {
+      throw .permissionDenied
+    }
     return true
   }
 

@@ -35,9 +35,8 @@ struct CommitPolicy {
 
   /// The permissions of a principal for the inodes of a commit, according to the stored records.
   struct PrincipalRights: Sendable {
-    /// Inodes that the principal cannot reach, because a directory above denies it passage. Permissions that these
-    /// inodes grant to everybody do not apply.
-    var closed: Set<FileID> = []
+    /// The principal's access to each stored inode, by each of its directories.
+    var accesses: [FileID: [PathAccess]] = [:]
     /// Directories for which the principal may create inodes.
     var writable: Set<FileID> = []
     /// The principal's own inodes that have no name and no entries.
@@ -260,7 +259,7 @@ struct CommitPolicy {
   }
 
   private func authorizeAttributes(from old: AttributesPart, to new: AttributesPart) throws(SectorError) {
-    guard old.rules.owner == self.committer, new.rules.owner == self.committer,
+    guard self.hasOwnerRights(for: old), new.rules.owner == old.rules.owner, new.share == old.share,
       new.servedByGeneration == old.servedByGeneration, new.isCutOff == old.isCutOff
     else { throw .permissionDenied }
     // A principal must not change a directory's readcaps: their holders can read all files in it, also those of other
@@ -275,7 +274,8 @@ struct CommitPolicy {
       throw .permissionDenied
     }
     if attributes.type == .directory {
-      guard new.content.part.size == 0, attributes.readcaps.isEmpty, !attributes.isCutOff else {
+      guard new.content.part.size == 0, attributes.readcaps.isEmpty, !attributes.isCutOff, attributes.share == nil
+      else {
         throw .permissionDenied
       }
     }
@@ -316,7 +316,8 @@ struct CommitPolicy {
 
   /// Whether the committer may learn that an inode exists.
   func maySee(_ record: InodeRecord) -> Bool {
-    if self.committerRole == .filesystem || self.owns(record) { return true }
+    if self.committerRole == .filesystem || self.hasOwnerRights(for: record.attributes.part) { return true }
+    if self.rights.nameless.contains(record.fileID) { return true }
     // This is the committer's own directory, which it may have to delegate to a new cluster.
     if record.fileID == self.committerSectorHostDirectory { return true }
     // This is the committer's own credential file, in which it publishes its addresses.
@@ -335,9 +336,14 @@ struct CommitPolicy {
   private func owns(_ record: InodeRecord) -> Bool { record.attributes.part.rules.owner == self.committer }
 
   private func permits(_ wanted: Permission, _ record: InodeRecord) -> Bool {
-    let rules = record.attributes.part.rules
-    return (self.rights.closed.contains(record.fileID) ? rules.belowClosedDirectory : rules)
-      .permits(wanted, caller: self.identity)
+    self.rights.accesses[record.fileID, default: []]
+      .contains { $0.permits(wanted, by: record.attributes.part, for: self.identity) }
+  }
+
+  private func hasOwnerRights(for file: AttributesPart) -> Bool {
+    // A share gives its manager no rights over credentials.
+    guard file.type != .credential else { return file.rules.owner == self.identity.path }
+    return self.rights.accesses[file.fileID, default: []].contains { $0.hasOwnerRights(for: file, self.identity) }
   }
 
   /// The directories that hold more or fewer names for an inode after the change, sorted.

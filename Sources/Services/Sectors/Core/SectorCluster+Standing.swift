@@ -23,9 +23,7 @@ extension SectorCluster {
       try self.log.requireOwnGeneration(condition.fileID)
       if let record = try await self.newestInode(condition.fileID, before).record { known.append(record) }
     }
-    for record in known where try await self.reachability(of: record, &accessCache) != .open {
-      rights.closed.insert(record.fileID)
-    }
+    for record in known { rights.accesses[record.fileID] = try await self.accesses(to: record, &accessCache) }
     var directories: Set<FileID> = []
     for record in commit.records where olds[record.fileID]?.record == nil {
       directories.formUnion(CommitPolicy.parentDirectories(of: record))
@@ -52,14 +50,12 @@ extension SectorCluster {
     else {
       return false
     }
-    let rules: AccessRules
-    switch try await self.reachability(of: record, &accessCache) {
-    case .open: rules = record.attributes.part.rules
-    case .closed: rules = record.attributes.part.rules.belowClosedDirectory
+    let accesses: [PathAccess] = try await self.accesses(to: record, &accessCache)
     // Directories that only contain each other are not in the tree.
-    case .notInTree: return false
-    }
-    return rules.permits([.write, .execute], caller: caller)
+    guard
+      directory == .rootDirectory || !accessCache.detached.isSuperset(of: CommitPolicy.parentDirectories(of: record))
+    else { return false }
+    return accesses.contains { $0.permits([.write, .execute], by: record.attributes.part, for: caller) }
   }
 
   /// Whether an inode of a principal certainly has no name and, if it is a directory, contains nothing. This cluster

@@ -14,21 +14,12 @@ struct SectorReader: Sendable {
 
   // MARK: Permission
 
-  /// Whether the rules of an inode grant the caller at least one of these permissions. The caller must also be able to
-  /// reach the inode, unless the permission names the caller or one of its groups other than `/`.
-  private func grantsPermission(
-    anyOf wanted: [Permission], _ record: InodeRecord, _ accessCache: inout PathAccessCache
-  ) async throws(SectorError) -> Bool {
-    let caller = accessCache.caller
-    func grantsAnyWanted(_ rules: AccessRules) -> Bool {
-      wanted.contains { rules.permits($0, caller: caller) }
+  /// Whether the caller has at least one of these permissions for an inode, or its key, by one of its names.
+  private func grantsPermission(anyOf wanted: [Permission], _ record: InodeRecord, _ accesses: [PathAccess]) -> Bool {
+    let (file, caller) = (record.attributes.part, self.caller.identity)
+    return accesses.contains { access in
+      access.holdsKey(of: file, caller) || wanted.contains { access.permits($0, by: file, for: caller) }
     }
-    let rules = record.attributes.part.rules
-    guard grantsAnyWanted(rules) else { return false }
-    // A permission that names the caller, or one of its groups other than `/`, counts even below directories that the
-    // caller may not enter.
-    if grantsAnyWanted(rules.belowClosedDirectory) { return true }
-    return try await self.cluster.reachability(of: record, &accessCache) == .open
   }
 
   /// Whether the caller may read everything of an inode regardless of its rules: members may, and filesystem services
@@ -47,34 +38,32 @@ struct SectorReader: Sendable {
     _ file: FileID, _ record: InodeRecord?, _ accessCache: inout PathAccessCache
   ) async throws(SectorError) -> Bool {
     if file.inode == .superblock { return true }
-    if let record {
-      if record.attributes.part.rules.owner == self.caller.path { return true }
-      // This is the caller's own directory, which it may have to delegate to a new cluster.
-      if self.cluster.roles.sectorHostDirectory(of: self.caller) == file { return true }
-      if record.attributes.part.type == .credential {
-        // This is the caller's own credential file, in which it publishes its addresses.
-        if self.cluster.credentials.entry(self.caller.path)?.fileID == file { return true }
-        // Any caller that can reach a credential file may read it.
-        if try await self.cluster.reachability(of: record, &accessCache) == .open { return true }
-      }
-      if try await self.grantsPermission(anyOf: [.read, .write, .execute], record, &accessCache) { return true }
-      // A process must check the permissions of all directories above its own.
-      if record.attributes.part.type == .directory, try await self.cluster.isProcess(self.caller, atOrBelow: file) {
-        return true
-      }
-    }
     if try await self.mayBypassPermissions(record) { return true }
     guard let record else { return false }
-    return try await self.holdsReadcapAtOrAbove(record)
+    let attributes: AttributesPart = record.attributes.part
+    // This is the caller's own directory, which it may have to delegate to a new cluster.
+    if self.cluster.roles.sectorHostDirectory(of: self.caller) == file { return true }
+    // This is the caller's own credential file, in which it publishes its addresses.
+    if attributes.type == .credential, self.cluster.credentials.entry(self.caller.path)?.fileID == file { return true }
+    // A process must check the permissions of all directories above its own.
+    if attributes.type == .directory, try await self.cluster.isProcess(self.caller, atOrBelow: file) { return true }
+    let accesses: [PathAccess] = try await self.cluster.accesses(to: record, &accessCache)
+    if accesses.contains(where: { $0.hasOwnerRights(for: attributes, self.caller.identity) }) { return true }
+    // Any caller that can reach a credential file may read it.
+    if attributes.type == .credential, accesses.contains(where: \.isOpen) { return true }
+    if self.grantsPermission(anyOf: [.read, .write, .execute], record, accesses) { return true }
+    return try await self.holdsReadcapAbove(record)
   }
 
-  /// Whether the caller has the key of an inode, by a readcap on the inode or on a directory above it. Check this last,
-  /// because it may wait for the clusters above.
-  private func holdsReadcapAtOrAbove(_ record: InodeRecord) async throws(SectorError) -> Bool {
+  /// Whether the caller has the key of an inode, by a readcap on a directory above it. Check this last, because it
+  /// may wait for the clusters above.
+  private func holdsReadcapAbove(_ record: InodeRecord) async throws(SectorError) -> Bool {
     var queue = [record]
     var seen: Set<FileID> = []
     while let next = queue.popLast() {
-      if next.attributes.part.readcaps.contains(where: { $0.principal == self.caller.path }) { return true }
+      if next.fileID != record.fileID, PathAccess.open.holdsKey(of: next.attributes.part, self.caller.identity) {
+        return true
+      }
       // The key of an inode that is cut off cannot be derived from the directories above it.
       if next.attributes.part.isCutOff { continue }
       for parent in CommitPolicy.parentDirectories(of: next) where parent.generation == self.cluster.generation {
@@ -84,7 +73,7 @@ struct SectorReader: Sendable {
         queue.append(directory)
       }
       if CommitPolicy.parentDirectories(of: next).contains(self.cluster.home.directory),
-        await self.cluster.hasKeyOfDelegatedHome(self.caller.path)
+        await self.cluster.hasKeyOfDelegatedHome(self.caller.identity)
       {
         return true
       }
@@ -202,13 +191,13 @@ struct SectorReader: Sendable {
     let record = try await self.cluster.record(file)
     // To change a part of a file, a writer without permission to read needs the tree, but not the sectors.
     let wanted: [Permission] = pieces.contains { $0.level == 0 } ? [.read] : [.read, .write]
-    var isPermitted = false
-    if let record {
+    var isPermitted = try await self.mayBypassPermissions(record)
+    if !isPermitted, let record {
       var accessCache = PathAccessCache(self.caller.identity)
-      isPermitted = try await self.grantsPermission(anyOf: wanted, record, &accessCache)
+      let accesses: [PathAccess] = try await self.cluster.accesses(to: record, &accessCache)
+      isPermitted = self.grantsPermission(anyOf: wanted, record, accesses)
     }
-    if !isPermitted { isPermitted = try await self.mayBypassPermissions(record) }
-    if !isPermitted, let record { isPermitted = try await self.holdsReadcapAtOrAbove(record) }
+    if !isPermitted, let record { isPermitted = try await self.holdsReadcapAbove(record) }
     guard isPermitted else { throw .permissionDenied }
     guard record != nil else { throw .notFound(file) }
     let version = request.version == 0 ? nil : Version(request.version)

@@ -202,9 +202,9 @@ struct Edit: Sendable {
   }
 
   /// Requires a permission for a directory.
-  func requirePermission(_ wanted: Permission, in directory: InodeState, _ access: Access) throws(FilesystemError) {
-    let rules = try self.originalRecord(of: directory).attributes.part.rules
-    guard access.permits(wanted, by: rules, for: self.caller) else { throw .permissionDenied }
+  func requirePermission(_ wanted: Permission, in directory: InodeState, _ access: PathAccess) throws(FilesystemError) {
+    let attributes = try self.originalRecord(of: directory).attributes.part
+    guard access.permits(wanted, by: attributes, for: self.caller) else { throw .permissionDenied }
   }
 
   /// Adds an entry. The caller must check before that the directory has no entry of that name.

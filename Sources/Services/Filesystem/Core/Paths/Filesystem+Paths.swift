@@ -15,9 +15,9 @@ struct ResolvedPath: Sendable {
   var nameWithinHome: PathComponent?
   /// The file at the path; nil when it does not exist.
   var found: Found?
-  /// Whether the caller may pass all directories on the way. If not, the caller can still reach files that grant it a
-  /// permission of its own. For all other names, path resolution throws the same error, whether they exist or not.
-  var access: Access
+  /// The caller's access by the directories on the way. If it is not open, the caller can still reach files that grant
+  /// it a permission of its own. For all other names, path resolution throws the same error, whether they exist or not.
+  var access: PathAccess
   /// The directories from the home to the parent; for the home itself, only the home.
   var way: [InodeState]
   /// The path with all symbolic links on the way resolved.
@@ -118,7 +118,7 @@ extension Filesystem {
     // Only the processes that serve a path can check permissions for it.
     guard self.home.path.isSameOrAncestor(of: path) else { throw self.parentRedirection(upTo: nil) }
     var way = PathWalk(
-      path, root: self.homeDirectory, home: self.home.path, isReached: try await self.mayReachHome(caller),
+      path, root: self.homeDirectory, home: self.home.path, access: try await self.accessToHome(for: caller),
       isUnlimited: expectedTarget.known != nil)
     if self.holdsAncestorReadcap(caller) { way.setCallerHoldsKey() }
     /// The entry of the current directory, and the directory that holds the entry.
@@ -126,24 +126,17 @@ extension Filesystem {
     /// Whether the caller may pass all directories that lead to the symbolic links followed so far.
     var mayFollow = true
     /// Checks the permissions of the current directory.
-    func pass(_ record: InodeRecord, _ mayPass: inout Bool) throws(FilesystemError) -> (
+    func pass(_ record: InodeRecord, _ access: inout PathAccess) throws(FilesystemError) -> (
       mayKnowNames: Bool, isLetIn: Bool
     ) {
-      let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
-      if self.holdsReadcap(caller, record) {
-        // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
-        way.setCallerHoldsKey()
-        let rules = record.attributes.part.rules
-        mayPass =
-          mayFollow
-          && (mayPass ? rules : rules.belowClosedDirectory).permits(needed, caller: caller)
-      } else if !self.permits(needed, record, caller) {
-        if caller == .anonymous { throw .permissionDenied }
-        mayPass = false
-      }
-      let mayKnowNames = mayPass || way.callerHoldsKey
+      // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
+      if self.holdsReadcap(caller, record) { way.setCallerHoldsKey() }
+      access = access.entering(record.attributes.part, for: caller)
+      if !mayFollow { access.isOpen = false }
+      if !access.isOpen, caller == .anonymous { throw .permissionDenied }
+      let mayKnowNames = access.isOpen || way.callerHoldsKey
       // A caller with a permission of its own for this directory may know the names in it.
-      return (mayKnowNames, mayKnowNames || self.hasCallerSpecificPermission(needed, record, caller))
+      return (mayKnowNames, mayKnowNames || access.permits(.execute, by: record.attributes.part, for: caller))
     }
     func follow(_ target: [UInt8]?, mayKnowNames: Bool) throws(FilesystemError) {
       (mayFollow, step) = (mayKnowNames, nil)
@@ -153,7 +146,8 @@ extension Filesystem {
     }
     while true {
       let directory = way.directory
-      var mayPass = mayFollow && way.mayReachDirectory
+      var access: PathAccess = way.accessToDirectory
+      if !mayFollow { access.isOpen = false }
       let (names, isLast) = (way.position.names, way.position.isAtLastName)
       // Without the directory's key, the names before ".." cannot be looked up.
       if way.position.willAscend, names.isEmpty || directory.key == nil {
@@ -161,7 +155,7 @@ extension Filesystem {
           if let step { try await self.requireEntryRemoved(step.entry, from: step.parent) }
           return nil
         }
-        let (mayKnowNames, isLetIn) = try pass(record, &mayPass)
+        let (mayKnowNames, isLetIn) = try pass(record, &access)
         guard isLetIn else { throw .permissionDenied }
         try follow(nil, mayKnowNames: mayKnowNames)
         continue
@@ -175,12 +169,12 @@ extension Filesystem {
         return ResolvedPath(
           parentWithinHome: way.directories.dropLast().last, nameWithinHome: nil,
           found: .init(state: directory, entry: nil),
-          access: mayPass ? .open : .belowClosedDirectory, way: way.directories, path: try way.path(),
+          access: access, way: way.directories, path: try way.path(),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry)
       }
       if directory.key == nil {
         try await self.redirectForMissingKey(
-          directory, at: way, then: Array(names), for: caller, mayPass, needsMember: needsMember)
+          directory, at: way, then: Array(names), for: caller, access, needsMember: needsMember)
       }
       guard let looked = try await self.recordAndEntry(for: name, in: directory) else {
         if let step, step.entry.fileID == directory.fileID {
@@ -192,7 +186,7 @@ extension Filesystem {
       let parentName = FoundDirectoryName(
         linksVersion: looked.record.links.part.version,
         name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
-      let (mayKnowNames, isLetIn) = try pass(looked.record, &mayPass)
+      let (mayKnowNames, isLetIn) = try pass(looked.record, &access)
       if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
       if way.position.willAscend, self.isServedElsewhere(looked.record),
         let generation = looked.record.attributes.part.servedByGeneration
@@ -214,7 +208,7 @@ extension Filesystem {
         guard isLast, !way.position.needsDirectory else { throw .notFound }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: nil,
-          access: mayPass ? .open : .belowClosedDirectory,
+          access: access,
           way: way.directories, path: try way.path(name),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
           parentName: parentName)
@@ -225,10 +219,10 @@ extension Filesystem {
       switch entry.type {
       case .directory where !isLast:
         guard way.directories.count < TreePath.byteCountMax / 2 else { throw .loop }
-        way.enter(state, entry, isCompromised: isCompromised, isReached: mayPass)
+        way.enter(state, entry, isCompromised: isCompromised, access: access)
         step = (directory, entry)
       case .symbolicLink where !isLast || walk.follow:
-        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
+        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, access, caller) {
           return nil
         }
         guard let target = try await self.symbolicLinkTargetIfPresent(of: state) else {
@@ -240,12 +234,12 @@ extension Filesystem {
         guard isLast, entry.type == .directory || !way.position.needsDirectory else {
           throw mayKnowNames ? .notDirectory : .permissionDenied
         }
-        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, caller) {
+        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, access, caller) {
           return nil
         }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: .init(state: state, entry: entry),
-          access: mayPass ? .open : .belowClosedDirectory,
+          access: access,
           way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
           firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
           parentName: parentName)
@@ -258,7 +252,8 @@ extension Filesystem {
   ///
   /// - Returns: false when the file was removed after its entry was read, and possibly replaced.
   private func requireCallerSpecificPermission(
-    for state: InodeState, _ entry: DirectoryEntry, in directory: InodeState, _ caller: CallerIdentity
+    for state: InodeState, _ entry: DirectoryEntry, in directory: InodeState, _ access: PathAccess,
+    _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Bool {
     guard let record = try await self.newestVersion(state)?.record else {
       do throws(FilesystemError) { try await self.requireEntryRemoved(entry, from: directory) } catch {
@@ -268,38 +263,26 @@ extension Filesystem {
       }
       return false
     }
-    guard self.holdsReadcap(caller, record) || record.attributes.part.rules.isVisibleBelowClosedDirectory(to: caller)
-    else {
-      throw .permissionDenied
-    }
+    guard access.reveals(record.attributes.part, to: caller) else { throw .permissionDenied }
     return true
-  }
-
-  /// Whether this very caller has a permission, not only everyone who can reach the directory.
-  private func hasCallerSpecificPermission(_ wanted: Permission, _ record: InodeRecord, _ caller: CallerIdentity)
-    -> Bool
-  {
-    caller != .anonymous
-      && record.attributes.part.rules.belowClosedDirectory.permits(wanted, caller: caller)
   }
 
   /// Requires that everyone may read a directory. Needed for a path that ends before any name was looked up in the
   /// directory: only such a lookup checks the permission.
   private func requireReadableByEveryone(_ directory: InodeState) async throws(FilesystemError) {
     guard let record = try await self.newestVersionOrStaleHome(directory)?.known.record,
-      self.permits([.read, .execute], record, .anonymous)
+      PathAccess.open.entering(record.attributes.part, for: .anonymous).isOpen
     else { throw .permissionDenied }
   }
 
   /// Throws the error for a directory whose key this process does not have: a redirect to the directory's own
   /// processes, if any, otherwise `noKey`.
   private func redirectForMissingKey(
-    _ directory: InodeState, at way: PathWalk, then names: [PathComponent], for caller: CallerIdentity, _ mayPass: Bool,
-    needsMember: Bool
+    _ directory: InodeState, at way: PathWalk, then names: [PathComponent], for caller: CallerIdentity,
+    _ access: PathAccess, needsMember: Bool
   ) async throws(FilesystemError) {
     guard let known = try await self.newestVersion(directory) else { return }
-    let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
-    let isLetIn = mayPass && self.permits(needed, known.record, caller)
+    let isLetIn = access.entering(known.record.attributes.part, for: caller).isOpen
     guard isLetIn || self.holdsReadcap(caller, known.record) else { throw .permissionDenied }
     try await self.redirectIfServedElsewhere(
       known.record, at: way.path(), then: Self.path(way.walkedComponents + names), needsMember: needsMember)
@@ -337,14 +320,11 @@ extension Filesystem {
     return .redirected(redirection)
   }
 
-  /// Whether the caller may pass every directory above the home. An anonymous caller must also be permitted to read
-  /// them, and gets `permissionDenied` otherwise.
-  private func mayReachHome(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
-    if self.home.path.isRoot { return true }
-    let needed: Permission = caller == .anonymous ? [.read, .execute] : .execute
-    let mayPass = try await self.ancestorsPermit(needed, for: caller)
-    if !mayPass, caller == .anonymous { throw .permissionDenied }
-    return mayPass
+  /// The caller's access by the directories above the home. Refuses an anonymous caller that may not pass them.
+  private func accessToHome(for caller: CallerIdentity) async throws(FilesystemError) -> PathAccess {
+    let access: PathAccess = try await self.accessAboveHome(for: caller)
+    if !access.isOpen, caller == .anonymous { throw .permissionDenied }
+    return access
   }
 
   private func isServedElsewhere(_ record: InodeRecord) -> Bool {
@@ -463,7 +443,7 @@ extension Filesystem {
       of: path, for: caller, follow: follow, entersLastEvenIfDelegated: entersLastEvenIfDelegated,
       needsMember: needsMember, rotating: .ofDirectories)
     // Having the key lets the caller see that the name is free, but not add an entry.
-    guard place.access == .open || place.found != nil else { throw .permissionDenied }
+    guard place.access.isOpen || place.found != nil else { throw .permissionDenied }
     try Filesystem.requireOutsideTrash(place.path)
     guard let parent = place.parentWithinHome, let name = place.nameWithinHome else {
       // The parent cluster stores the entry of the home.

@@ -20,16 +20,16 @@ struct PathWalk: Sendable {
     var isCompromised = false
     /// Whether the caller has the key of this directory, or of one above it.
     var isReadable = false
-    /// Whether the caller may pass all directories above this one.
-    var isReached: Bool
+    /// The caller's access by the directories above this one.
+    var access: PathAccess
   }
 
   /// - Parameters:
-  ///   - isReached: whether the caller may pass all directories above the home.
+  ///   - access: the caller's access by the directories above the home.
   ///   - isUnlimited: whether the path may be longer than a `TreePath` normally allows.
-  init(_ path: TreePath, root: InodeState, home: TreePath, isReached: Bool, isUnlimited: Bool = false) {
+  init(_ path: TreePath, root: InodeState, home: TreePath, access: PathAccess, isUnlimited: Bool = false) {
     self.allowsLongPaths = isUnlimited
-    self.findings = [DirectoryFindings(isReached: isReached)]
+    self.findings = [DirectoryFindings(access: access)]
     self.homeDirectory = root
     self.directories = [root]
     self.position = PathWalker(path, from: home)
@@ -44,8 +44,8 @@ struct PathWalk: Sendable {
   /// Whether the caller has the key of the last directory, or of one above it.
   var callerHoldsKey: Bool { self.findings.last?.isReadable ?? false }
 
-  /// Whether the caller may pass all directories before the last one.
-  var mayReachDirectory: Bool { self.findings.last?.isReached ?? false }
+  /// The caller's access by the directories before the last one.
+  var accessToDirectory: PathAccess { self.findings.last?.access ?? .unknown }
 
   /// Records that the caller has the key of the last directory.
   mutating func setCallerHoldsKey() {
@@ -59,11 +59,11 @@ struct PathWalk: Sendable {
       directory: self.directories[index - 1], name: Array(self.walkedComponents.suffix(self.position.depth))[index - 1])
   }
 
-  /// - Parameter isReached: whether the caller may pass all directories so far.
-  mutating func enter(_ directory: InodeState, _ entry: DirectoryEntry, isCompromised: Bool, isReached: Bool) {
+  /// - Parameter access: the caller's access by the directories so far.
+  mutating func enter(_ directory: InodeState, _ entry: DirectoryEntry, isCompromised: Bool, access: PathAccess) {
     // The entry of a cut-off directory has no key, so the key of its parent does not open it.
     let isReadable = self.callerHoldsKey && entry.key != nil
-    self.findings.append(DirectoryFindings(isCompromised: isCompromised, isReadable: isReadable, isReached: isReached))
+    self.findings.append(DirectoryFindings(isCompromised: isCompromised, isReadable: isReadable, access: access))
     self.directories.append(directory)
     self.position.enter()
   }

@@ -30,10 +30,19 @@ package struct AttributeChange: Hashable, Sendable {
     return rules != AttributeChange()
   }
 
+  /// Whether every writer of a share may make this change. Programs set modes when they save a file, and modes give no
+  /// access in a share.
+  func isForShareWriters(of file: AttributesPart) -> Bool {
+    self.trash == nil && (self.access ?? file.rules.entries) == file.rules.entries
+  }
+
   /// - Parameter version: the version of the content to which the modification time belongs.
   func apply(to attributes: inout AttributesPart, ofContentAt version: Version) {
     if self.clearsSetID { attributes.rules.mode = attributes.rules.mode.withoutEffectiveSetID }
-    if let mode { attributes.rules.mode = mode }
+    if let mode {
+      // The mode of a shared folder stays closed, because it applies again when the share ends.
+      attributes.rules.mode = attributes.share == nil ? mode : Mode(truncating: UInt32(mode.rawValue & 0o7700))
+    }
     if let owner { attributes.rules.owner = owner }
     if let group { attributes.rules.group = group }
     if let access { attributes.rules.entries = access }

@@ -251,14 +251,12 @@ extension Filesystem {
     if !self.home.path.isRoot { try await self.ancestors.refresh() }
   }
 
-  /// Whether every directory above the home grants a permission, according to the cached records of these directories.
+  /// The caller's access by the directories above the home, according to the cached records of these directories.
   /// If the records are missing or too old, reads them from the clusters above first.
   ///
   /// - Throws: `parentUnreachable` or a similar error if no records are cached, and they cannot be read.
-  package func ancestorsPermit(
-    _ wanted: Permission, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> Bool {
-    if self.home.path.isRoot { return true }
+  func accessAboveHome(for caller: CallerIdentity) async throws(FilesystemError) -> PathAccess {
+    if self.home.path.isRoot { return .open }
     if self.ancestors.use() != .usable {
       // Only one task reads the records. The others wait for the result.
       let outcome = await self.ancestors.refreshQueue.runExclusively { () async -> Result<Void, FilesystemError> in
@@ -273,10 +271,11 @@ extension Filesystem {
       }
       if self.ancestors.ancestorRecords == nil { try outcome.get() }
     }
-    guard let ancestors = self.ancestors.ancestorRecords else { return false }
+    guard let ancestors = self.ancestors.ancestorRecords else { return .unknown }
     // From the root down, because a readcap for a directory opens everything below it.
-    return ancestors.reversed().reduce(true) { mayPass, record in
-      mayPass && self.permits(wanted, record, caller) || self.holdsReadcap(caller, record)
+    return ancestors.reversed().reduce(PathAccess.open) { above, record in
+      let access: PathAccess = above.entering(record.attributes.part, for: caller)
+      return access.share == nil && self.holdsReadcap(caller, record) ? .open : access
     }
   }
 }
