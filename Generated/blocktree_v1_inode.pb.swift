@@ -547,6 +547,10 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
   /// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
   public var requestKeys: [Data] = []
 
+  /// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes. Empty
+  /// before the first link is made.
+  public var webLinkKey: Data = Data()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1358,7 +1362,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ExtendedAttributes"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0\u{1}versions\0\u{3}request_keys\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attributes\0\u{1}versions\0\u{3}request_keys\0\u{3}web_link_key\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1369,6 +1373,7 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.attributes) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self._versions) }()
       case 3: try { try decoder.decodeRepeatedBytesField(value: &self.requestKeys) }()
+      case 4: try { try decoder.decodeSingularBytesField(value: &self.webLinkKey) }()
       default: break
       }
     }
@@ -1388,6 +1393,9 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
     if !self.requestKeys.isEmpty {
       try visitor.visitRepeatedBytesField(value: self.requestKeys, fieldNumber: 3)
     }
+    if !self.webLinkKey.isEmpty {
+      try visitor.visitSingularBytesField(value: self.webLinkKey, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1395,6 +1403,7 @@ nonisolated extension Blocktree_V1_ExtendedAttributes: SwiftProtobuf.Message, Sw
     if lhs.attributes != rhs.attributes {return false}
     if lhs._versions != rhs._versions {return false}
     if lhs.requestKeys != rhs.requestKeys {return false}
+    if lhs.webLinkKey != rhs.webLinkKey {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
