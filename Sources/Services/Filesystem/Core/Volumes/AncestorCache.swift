@@ -3,7 +3,7 @@
 package import Inodes
 package import Sectors
 private import Synchronization
-package import Trust
+internal import Trust
 
 /// Copies of the records of the home and all directories above it, for checking permissions and finding their owners.
 /// Changes to these directories take effect here within two seconds. While the clusters above cannot be reached, the
