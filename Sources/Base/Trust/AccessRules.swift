@@ -27,17 +27,32 @@ package enum CallerIdentity: Hashable, Sendable {
   /// A process that calls for itself. Its credential says which services it may host, and grants nothing else. It
   /// belongs to no group, so a machine that only stores data gets no permission to read that data.
   case process(TreePath)
+  /// A device or login, which has the permissions of its person.
+  indirect case device(DeviceClaim)
 
-  /// The path of the credential; nil for anonymous callers.
+  /// The path of the credential, or of a device's person; nil for anonymous callers.
   package var path: TreePath? {
     switch self {
     case .anonymous: nil
     case .principal(let path), .process(let path): path
+    case .device(let device): device.person
     }
   }
 
-  /// Whether a readcap for this principal gives the caller access.
-  package func usesKey(of holder: TreePath) -> Bool { holder == self.path }
+  /// The path of the caller's own credential; nil for anonymous callers.
+  package var credentialPath: TreePath? {
+    if case .device(let device) = self { device.path } else { self.path }
+  }
+
+  package var isLogin: Bool {
+    if case .device(let device) = self { device.isLogin } else { false }
+  }
+
+  /// Whether a readcap for this principal gives the caller access. A device uses its own and its person's, and a login
+  /// uses none.
+  package func usesKey(of holder: TreePath) -> Bool {
+    !self.isLogin && (holder == self.path || holder == self.credentialPath)
+  }
 }
 
 extension VerifiedCredential {
@@ -45,7 +60,7 @@ extension VerifiedCredential {
   package var identity: CallerIdentity {
     switch self.kind {
     case .process: .process(self.path)
-    case .user: .principal(self.path)
+    case .user: self.device.map { .device($0) } ?? .principal(self.path)
     }
   }
 }

@@ -24,7 +24,7 @@ extension CertificateAuthority {
     let credential = try ChainVerifier(root: self.root).verifyAsOfIssue(chain)
     return try self.issueCredential(
       credential.kind, at: credential.path, key: credential.verifyingKey,
-      validity: self.validity(from: now, lifetime: lifetime))
+      validity: self.validity(from: now, lifetime: lifetime), device: credential.device)
   }
 
   /// Renews the certificates in a credential file. The claims stay, and this authority signs them again. The addresses

@@ -60,17 +60,21 @@ package struct CertificateAuthority: Sendable {
 
   /// Makes the holder of `subjectKey` the process or user at `path`, which must be below this authority's directory.
   package func issueCredential(
-    _ kind: VerifiedCredential.PrincipalKind, at path: TreePath, key subjectKey: VerifyingKey, validity: Validity
+    _ kind: VerifiedCredential.PrincipalKind, at path: TreePath, key subjectKey: VerifyingKey, validity: Validity,
+    device: DeviceClaim? = nil
   ) throws(TrustError) -> CertificateChain {
     guard self.path.isAncestor(of: path) else { throw .pathNotCovered }
-    return try self.issue(.credential(kind), path: path, key: subjectKey, validity: validity)
+    if let device, device.path != path || kind != .user { throw .wrongPath }
+    return try self.issue(.credential(kind), path: path, key: subjectKey, validity: validity, device: device)
   }
 
   private func issue(
-    _ role: CertificateProfile.Role, path: TreePath, key subjectKey: VerifyingKey, validity: Validity
+    _ role: CertificateProfile.Role, path: TreePath, key subjectKey: VerifyingKey, validity: Validity,
+    device: DeviceClaim? = nil
   ) throws(TrustError) -> CertificateChain {
     let der = try CertificateProfile.makeCertificate(
-      role, place: DomainPath(domain: self.domain, path: path), key: subjectKey, issuer: self.key, validity: validity)
+      role, place: DomainPath(domain: self.domain, path: path), key: subjectKey, issuer: self.key, validity: validity,
+      device: device)
     return try CertificateChain([der] + (self.chain?.certificates ?? []))
   }
 }

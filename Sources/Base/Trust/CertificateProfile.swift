@@ -23,10 +23,24 @@ enum CertificateProfile {
     case credential(VerifiedCredential.PrincipalKind)
   }
 
+  /// The extension that holds a ``DeviceClaim``. It is not critical, so that ordinary TLS stacks accept it. The
+  /// identifier is a UUID in small parts, because Go cannot parse the large numbers below 2.25.
+  static let deviceExtensionID: ASN1ObjectIdentifier = [
+    1, 2, 840, 113_556, 1, 8_000, 2_554, 46_234, 63_458, 52_037, 18_338, 40_929, 10_233_356, 4_459_857,
+  ]
+
   static func makeCertificate(
-    _ role: Role, place: DomainPath, key: VerifyingKey, issuer: SigningKey, validity: Validity
+    _ role: Role, place: DomainPath, key: VerifyingKey, issuer: SigningKey, validity: Validity,
+    device: DeviceClaim? = nil
   ) throws(TrustError) -> [UInt8] {
     do {
+      var extensions = try self.extensions(role, place: place, key: key, issuer: issuer.verifyingKey)
+      if let device {
+        var value = DER.Serializer()
+        try value.serialize(ASN1OctetString(contentBytes: device.bytes[...]))
+        try extensions.append(
+          Certificate.Extension(oid: self.deviceExtensionID, critical: false, value: value.serializedBytes[...]))
+      }
       let certificate = try Certificate(
         version: .v3,
         serialNumber: Certificate.SerialNumber(),
@@ -36,7 +50,7 @@ enum CertificateProfile {
         issuer: self.name(of: issuer.verifyingKey),
         subject: self.name(of: key),
         signatureAlgorithm: .ecdsaWithSHA256,
-        extensions: self.extensions(role, place: place, key: key, issuer: issuer.verifyingKey),
+        extensions: extensions,
         issuerPrivateKey: Certificate.PrivateKey(issuer.key))
       var serializer = DER.Serializer()
       try serializer.serialize(certificate)
@@ -106,6 +120,7 @@ struct ParsedCertificate {
   let role: CertificateProfile.Role
   let key: VerifyingKey
   let validity: Validity
+  let device: DeviceClaim?
   private let certificate: Certificate
 
   /// Parses a certificate.
@@ -125,6 +140,7 @@ struct ParsedCertificate {
     self.validity = Validity(notBefore: certificate.notValidBefore, notAfter: certificate.notValidAfter)
     self.domainPath = try Self.domainPath(in: certificate, domain: domain ?? DomainID(rootKey: self.key))
     self.role = try Self.role(of: certificate, place: self.domainPath)
+    self.device = try Self.device(in: certificate, role: self.role, at: self.domainPath.path)
     guard certificate.subject == (try? CertificateProfile.name(of: self.key)) else { throw .wrongName }
   }
 
@@ -145,6 +161,14 @@ struct ParsedCertificate {
     guard place.domain == domain else { throw .foreignDomain }
     guard dnsName.utf8.elementsEqual(place.dnsName.utf8) else { throw .wrongName }
     return place
+  }
+
+  private static func device(
+    in certificate: Certificate, role: CertificateProfile.Role, at path: TreePath
+  ) throws(TrustError) -> DeviceClaim? {
+    guard let item = certificate.extensions[oid: CertificateProfile.deviceExtensionID] else { return nil }
+    guard role == .credential(.user), let value = try? ASN1OctetString(derEncoded: item.value) else { throw .malformed }
+    return try DeviceClaim(bytes: Array(value.bytes), at: path)
   }
 
   private static func role(

@@ -14,6 +14,8 @@ package struct VerifiedCredential: Hashable, Sendable {
   package let domain: DomainID
   package let path: TreePath
   package let kind: PrincipalKind
+  /// Set if the principal is a device of a person.
+  package let device: DeviceClaim?
   package let verifyingKey: VerifyingKey
   /// The verified chain, without the root's certificate.
   package let chain: CertificateChain
@@ -29,6 +31,11 @@ package struct VerifiedCredential: Hashable, Sendable {
   package var keyID: Digest32 { self.verifyingKey.keyID }
   package var chainDigest: Digest32 { self.chain.digest }
   package var domainPath: DomainPath { DomainPath(domain: self.domain, path: self.path) }
+  /// The path to which ownership, permissions and quotas refer: for a device, its person's.
+  package var actingPath: TreePath { self.device?.person ?? self.path }
+  package var isLogin: Bool { self.device?.isLogin ?? false }
+  /// The path that counts for the powers of a domain's or site's owner; nil for a login, which never has them.
+  package var operatorPath: TreePath? { self.isLogin ? nil : self.actingPath }
   package var notAfter: Date { self.validity.notAfter }
   /// The directory that contains the credential file. A credential is never the root itself.
   package var directory: TreePath { self.path.parent ?? .root }
@@ -39,6 +46,7 @@ package struct VerifiedCredential: Hashable, Sendable {
     self.domain = subject.domainPath.domain
     self.path = subject.domainPath.path
     self.kind = kind
+    self.device = subject.device
     self.verifyingKey = subject.key
     self.chain = chain
     self.validity = issuers.validity.map { $0.intersection(subject.validity) } ?? subject.validity

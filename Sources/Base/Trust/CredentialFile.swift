@@ -262,9 +262,9 @@ extension CertificateAuthority {
   package func issueCredentialFile(
     _ kind: VerifiedCredential.PrincipalKind, at path: TreePath, request: CredentialRequest,
     services: some Sequence<Service>,
-    validity: Validity, serial: UInt64, issuedAtMilliseconds: UInt64
+    validity: Validity, serial: UInt64, issuedAtMilliseconds: UInt64, device: DeviceClaim? = nil
   ) throws(TrustError) -> CredentialFile {
-    let chain = try self.issueCredential(kind, at: path, key: request.verifyingKey, validity: validity)
+    let chain = try self.issueCredential(kind, at: path, key: request.verifyingKey, validity: validity, device: device)
     let marks = try CredentialClaims(
       place: DomainPath(domain: self.domain, path: path), keyID: request.verifyingKey.keyID,
       agreementKey: request.agreementKey, services: services, serial: serial,
