@@ -547,8 +547,8 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
   /// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
   public var requestKeys: [Data] = []
 
-  /// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes. Empty
-  /// before the first link is made.
+  /// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes.
+  /// Empty before the first link is made.
   public var webLinkKey: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

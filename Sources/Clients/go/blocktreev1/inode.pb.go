@@ -757,8 +757,8 @@ type ExtendedAttributes struct {
 	// For a directory with readcaps, from format level 3: the keys for `CompletedOperation.request_digest` of at most 16
 	// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
 	RequestKeys [][]byte `protobuf:"bytes,3,rep,name=request_keys,json=requestKeys,proto3" json:"request_keys,omitempty"`
-	// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes. Empty
-	// before the first link is made.
+	// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes.
+	// Empty before the first link is made.
 	WebLinkKey []byte `protobuf:"bytes,4,opt,name=web_link_key,json=webLinkKey,proto3" json:"web_link_key,omitempty"`
 }
 
