@@ -304,6 +304,19 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// UNAVAILABLE: an exposed server has ended, or lost its connection, before it sent a status. It may have handled the
   /// call.
   case exposedCallBroken // = 73
+
+  /// FAILED_PRECONDITION: a change of a share, a rename or a link breaks a rule of shared folders. Nothing was done. The
+  /// message names a remedy. Metadata: "file", the path of the file concerned, if the caller may see it; and "cause":
+  /// - CONSENT: another owner's file would come under a new manager. Metadata "owner", if the caller may see the file.
+  /// - SHARED_FOLDER: only a share's manager may bring another shared folder into it.
+  /// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
+  /// - UNCHECKED: the folder contains credentials, or a directory that is delegated or cut off.
+  /// - SIZE: the folder contains too many files or directories to check them.
+  /// - NOT_A_PERSON: the path in the metadata "person" is unknown, or belongs to a process or a device.
+  /// - MANAGER: the manager cannot be removed, or be made a reader.
+  /// - NOT_SHARED: the directory is not a shared folder.
+  /// - ROOT: the root directory cannot be shared.
+  case shareRefused // = 74
   case UNRECOGNIZED(Int)
 
   public init() {
@@ -386,6 +399,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case 71: self = .uploadIncomplete
     case 72: self = .notExposed
     case 73: self = .exposedCallBroken
+    case 74: self = .shareRefused
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -466,6 +480,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case .uploadIncomplete: return 71
     case .notExposed: return 72
     case .exposedCallBroken: return 73
+    case .shareRefused: return 74
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -546,6 +561,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     .uploadIncomplete,
     .notExposed,
     .exposedCallBroken,
+    .shareRefused,
   ]
 
 }
@@ -553,5 +569,5 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 nonisolated extension Blocktree_V1_Reason: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{1}REASON_FORMAT_LEVEL_REFUSED\0\u{1}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{1}REASON_FORMAT_LEVEL_REFUSED\0\u{1}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0\u{1}REASON_SHARE_REFUSED\0")
 }

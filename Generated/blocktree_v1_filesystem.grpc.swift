@@ -399,6 +399,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ChangeShare" metadata.
+        public enum ChangeShare: Sendable {
+            /// Request type for "ChangeShare".
+            public typealias Input = Blocktree_V1_ChangeShareRequest
+            /// Response type for "ChangeShare".
+            public typealias Output = Blocktree_V1_ChangeShareResponse
+            /// Descriptor for "ChangeShare".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "ChangeShare",
+                type: .unary
+            )
+        }
         /// Namespace for "Drain" metadata.
         public enum Drain: Sendable {
             /// Request type for "Drain".
@@ -469,6 +482,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             Revoke.descriptor,
             Rekey.descriptor,
             CutOff.descriptor,
+            ChangeShare.descriptor,
             Drain.descriptor,
             ListTasks.descriptor,
             AddCredential.descriptor
@@ -1169,6 +1183,27 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_CutOffRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CutOffResponse>
+
+        /// Handle the "ChangeShare" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+        /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+        /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+        /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ChangeShareRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ChangeShareResponse` messages.
+        func changeShare(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ChangeShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ChangeShareResponse>
 
         /// Handle the "Drain" method.
         ///
@@ -1918,6 +1953,27 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_CutOffRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CutOffResponse>
+
+        /// Handle the "ChangeShare" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+        /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+        /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+        /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ChangeShareResponse` message.
+        func changeShare(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ChangeShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ChangeShareResponse>
 
         /// Handle the "Drain" method.
         ///
@@ -2670,6 +2726,27 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_CutOffResponse
 
+        /// Handle the "ChangeShare" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+        /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+        /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+        /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ChangeShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ChangeShareResponse` to respond with.
+        func changeShare(
+            request: Blocktree_V1_ChangeShareRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ChangeShareResponse
+
         /// Handle the "Drain" method.
         ///
         /// > Source IDL Documentation:
@@ -3064,6 +3141,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.ChangeShare.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ChangeShareRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ChangeShareResponse>(),
+            handler: { request, context in
+                try await self.changeShare(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.Drain.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_DrainRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_DrainResponse>(),
@@ -3393,6 +3481,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CutOffResponse> {
         let response = try await self.cutOff(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func changeShare(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ChangeShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ChangeShareResponse> {
+        let response = try await self.changeShare(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -3822,6 +3921,19 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CutOffResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_CutOffResponse>(
             message: try await self.cutOff(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func changeShare(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ChangeShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ChangeShareResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ChangeShareResponse>(
+            message: try await self.changeShare(
                 request: request.message,
                 context: context
             ),
@@ -4693,6 +4805,32 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CutOffResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CutOffResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ChangeShare" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+        /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+        /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+        /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ChangeShareRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ChangeShareResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func changeShare<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ChangeShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ChangeShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ChangeShareResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ChangeShareResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Drain" method.
@@ -5923,6 +6061,43 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
+        /// Call the "ChangeShare" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+        /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+        /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+        /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ChangeShareRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ChangeShareResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func changeShare<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ChangeShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ChangeShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ChangeShareResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ChangeShareResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.ChangeShare.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Drain" method.
         ///
         /// > Source IDL Documentation:
@@ -6991,6 +7166,38 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CutOffRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CutOffResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ChangeShare" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+    /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+    /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+    /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func changeShare<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ChangeShareRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ChangeShareResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.changeShare(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ChangeShareRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ChangeShareResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -8166,6 +8373,42 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.cutOff(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ChangeShare" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+    /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+    /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+    /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func changeShare<Result>(
+        _ message: Blocktree_V1_ChangeShareRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ChangeShareResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ChangeShareRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.changeShare(
             request: request,
             options: options,
             onResponse: handleResponse

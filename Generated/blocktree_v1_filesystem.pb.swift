@@ -3819,6 +3819,79 @@ public nonisolated struct Blocktree_V1_CutOffResponse: Sendable {
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
+/// Asks to make, change or end a share. Set at most one of `add`, `remove` and `end`. With none of them, the directory
+/// becomes a shared folder if it is not one yet.
+public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the directory.
+  public var path: String = String()
+
+  /// People to add, or whose role changes; at most 256. Makes the share if necessary, with the caller as its manager.
+  public var add: [Blocktree_V1_ShareMember] = []
+
+  /// The paths of people to remove; at most 256. The folder stays shared, even without members.
+  public var remove: [String] = []
+
+  /// Whether to end the share. Owners and modes then decide again, or the share around the folder.
+  public var end: Bool = false
+
+  /// Makes retries safe.
+  public var operation: Blocktree_V1_OperationId {
+    get {_operation ?? Blocktree_V1_OperationId()}
+    set {_operation = newValue}
+  }
+  /// Returns true if `operation` has been explicitly set.
+  public var hasOperation: Bool {self._operation != nil}
+  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
+  public mutating func clearOperation() {self._operation = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _operation: Blocktree_V1_OperationId? = nil
+}
+
+/// Answers ChangeShare.
+public nonisolated struct Blocktree_V1_ChangeShareResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The directory.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  /// The principals who can read the directory with its key, or with that of a directory above, without known processes.
+  public var keyHolders: [String] = []
+
+  /// The share before the call. Absent if the directory was not shared, and in the answer to a retry.
+  public var former: Blocktree_V1_Share {
+    get {_former ?? Blocktree_V1_Share()}
+    set {_former = newValue}
+  }
+  /// Returns true if `former` has been explicitly set.
+  public var hasFormer: Bool {self._former != nil}
+  /// Clears the value of `former`. Subsequent reads from it will return its default value.
+  public mutating func clearFormer() {self._former = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _former: Blocktree_V1_Share? = nil
+}
+
 /// Asks to take a directory back from its cluster.
 public nonisolated struct Blocktree_V1_DrainRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -8677,6 +8750,104 @@ nonisolated extension Blocktree_V1_CutOffResponse: SwiftProtobuf.Message, SwiftP
 
   public static func ==(lhs: Blocktree_V1_CutOffResponse, rhs: Blocktree_V1_CutOffResponse) -> Bool {
     if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ChangeShareRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ChangeShareRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}add\0\u{1}remove\0\u{1}end\0\u{1}operation\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.add) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.remove) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.end) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.add.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.add, fieldNumber: 2)
+    }
+    if !self.remove.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.remove, fieldNumber: 3)
+    }
+    if self.end != false {
+      try visitor.visitSingularBoolField(value: self.end, fieldNumber: 4)
+    }
+    try { if let v = self._operation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ChangeShareRequest, rhs: Blocktree_V1_ChangeShareRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.add != rhs.add {return false}
+    if lhs.remove != rhs.remove {return false}
+    if lhs.end != rhs.end {return false}
+    if lhs._operation != rhs._operation {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ChangeShareResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ChangeShareResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{3}key_holders\0\u{1}former\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.keyHolders) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._former) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.keyHolders.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.keyHolders, fieldNumber: 2)
+    }
+    try { if let v = self._former {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ChangeShareResponse, rhs: Blocktree_V1_ChangeShareResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
+    if lhs.keyHolders != rhs.keyHolders {return false}
+    if lhs._former != rhs._former {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -507,7 +507,7 @@ public nonisolated struct Blocktree_V1_CommitRequest: Sendable {
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
 
-  /// Conditions that must be true, at most 1,024.
+  /// Conditions that must be true, at most 1,024; for a filesystem service, at most 20,480.
   public var conditions: [Blocktree_V1_Condition] = []
 
   /// The new records, at most 1,024 and 2 MiB in all. The version of each must be the current one plus one, or 1 for a

@@ -132,6 +132,8 @@ public struct FileInfo: Hashable, Sendable {
   public var readcaps: [String]
   /// Whether the key is stored in no directory, only in readcaps.
   public var isCutOff: Bool
+  /// For a shared folder: its people. Nil for the files and directories in it.
+  public var share: FolderShare?
   /// Unix owner, group and mode that a machine has stored for the file, if any.
   public var unix: UnixAttributes?
   /// For a directory: the number of its subdirectories; nil if the process does not know it.

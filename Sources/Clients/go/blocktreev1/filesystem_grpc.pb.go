@@ -194,6 +194,11 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	CutOff(ctx context.Context, in *CutOffRequest, opts ...grpc.CallOption) (*CutOffResponse, error)
+	// Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+	// inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+	// may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+	// Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+	ChangeShare(ctx context.Context, in *ChangeShareRequest, opts ...grpc.CallOption) (*ChangeShareResponse, error)
 	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
 	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
 	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
@@ -600,6 +605,15 @@ func (c *filesystemServiceClient) CutOff(ctx context.Context, in *CutOffRequest,
 	return out, nil
 }
 
+func (c *filesystemServiceClient) ChangeShare(ctx context.Context, in *ChangeShareRequest, opts ...grpc.CallOption) (*ChangeShareResponse, error) {
+	out := new(ChangeShareResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/ChangeShare", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error) {
 	out := new(DrainResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Drain", in, out, opts...)
@@ -808,6 +822,11 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	CutOff(context.Context, *CutOffRequest) (*CutOffResponse, error)
+	// Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
+	// inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
+	// may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
+	// Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+	ChangeShare(context.Context, *ChangeShareRequest) (*ChangeShareResponse, error)
 	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
 	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
 	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
@@ -921,6 +940,9 @@ func (UnimplementedFilesystemServiceServer) Rekey(context.Context, *RekeyRequest
 }
 func (UnimplementedFilesystemServiceServer) CutOff(context.Context, *CutOffRequest) (*CutOffResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method CutOff not implemented")
+}
+func (UnimplementedFilesystemServiceServer) ChangeShare(context.Context, *ChangeShareRequest) (*ChangeShareResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ChangeShare not implemented")
 }
 func (UnimplementedFilesystemServiceServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Drain not implemented")
@@ -1496,6 +1518,24 @@ func _FilesystemService_CutOff_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FilesystemService_ChangeShare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeShareRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).ChangeShare(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/ChangeShare",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).ChangeShare(ctx, req.(*ChangeShareRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _FilesystemService_Drain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DrainRequest)
 	if err := dec(in); err != nil {
@@ -1649,6 +1689,10 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CutOff",
 			Handler:    _FilesystemService_CutOff_Handler,
+		},
+		{
+			MethodName: "ChangeShare",
+			Handler:    _FilesystemService_ChangeShare_Handler,
 		},
 		{
 			MethodName: "Drain",

@@ -1282,7 +1282,7 @@ type CommitRequest struct {
 
 	// Makes retries safe. Without an id, only the conditions and versions protect a retry.
 	Operation *OperationId `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Conditions that must be true, at most 1,024.
+	// Conditions that must be true, at most 1,024; for a filesystem service, at most 20,480.
 	Conditions []*Condition `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	// The new records, at most 1,024 and 2 MiB in all. The version of each must be the current one plus one, or 1 for a
 	// new inode; otherwise the commit is refused with CONFLICT. Each part is either signed by the caller, or equal to the
