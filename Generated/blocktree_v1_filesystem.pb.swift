@@ -729,6 +729,17 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `share`. Subsequent reads from it will return its default value.
   public mutating func clearShare() {_uniqueStorage()._share = nil}
 
+  /// At or below a shared folder: the caller's permission, apart from keys, as in AccessEntry. It applies instead of
+  /// `mode`. Set by Stat, List, Open and Read, and by changes of an existing file's attributes or bytes.
+  public var sharePermission: UInt32 {
+    get {_storage._sharePermission ?? 0}
+    set {_uniqueStorage()._sharePermission = newValue}
+  }
+  /// Returns true if `sharePermission` has been explicitly set.
+  public var hasSharePermission: Bool {_storage._sharePermission != nil}
+  /// Clears the value of `sharePermission`. Subsequent reads from it will return its default value.
+  public mutating func clearSharePermission() {_uniqueStorage()._sharePermission = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -4199,7 +4210,7 @@ nonisolated extension Blocktree_V1_LeaseRecallKind: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -4228,6 +4239,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _trash: Blocktree_V1_TrashRule? = nil
     var _holeBytes: UInt64 = 0
     var _share: Blocktree_V1_Share? = nil
+    var _sharePermission: UInt32? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4264,6 +4276,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _trash = source._trash
       _holeBytes = source._holeBytes
       _share = source._share
+      _sharePermission = source._sharePermission
     }
   }
 
@@ -4308,6 +4321,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         case 24: try { try decoder.decodeSingularMessageField(value: &_storage._trash) }()
         case 25: try { try decoder.decodeSingularUInt64Field(value: &_storage._holeBytes) }()
         case 26: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
+        case 27: try { try decoder.decodeSingularUInt32Field(value: &_storage._sharePermission) }()
         default: break
         }
       }
@@ -4398,6 +4412,9 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       try { if let v = _storage._share {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 26)
       } }()
+      try { if let v = _storage._sharePermission {
+        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 27)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4433,6 +4450,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._trash != rhs_storage._trash {return false}
         if _storage._holeBytes != rhs_storage._holeBytes {return false}
         if _storage._share != rhs_storage._share {return false}
+        if _storage._sharePermission != rhs_storage._sharePermission {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -13,6 +13,8 @@ package struct FileInfo: Hashable, Sendable {
   package var rules: AccessRules
   /// For a shared folder: its people.
   package var share: Share?
+  /// At or below a shared folder: the caller's permission, apart from keys; see ``seen(by:_:)``.
+  package var sharePermission: Permission?
   /// Nanoseconds since 1970 UTC, like all times here.
   package var modified: Int128
   package var changed: Int64
@@ -81,6 +83,15 @@ package struct FileInfo: Hashable, Sendable {
     self.keyEpoch = content.keyEpoch
     self.readcapHolders = []
     self.isCutOff = false
+  }
+
+  /// Adds the caller's permission if a share decides it. Clients may be unable to see the directories above.
+  package func seen(by caller: CallerIdentity, _ access: PathAccess) -> FileInfo {
+    guard access.share(of: self) != nil else { return self }
+    var info: FileInfo = self
+    info.sharePermission = Permission(
+      [Permission.read, .write, .execute].filter { access.permits($0, by: self, for: caller) })
+    return info
   }
 
   /// Approximate bytes in a message.

@@ -436,6 +436,7 @@ extension FileInfo {
       $0.readcaps = self.readcapHolders.map(\.description)
       $0.isCutOff = self.isCutOff
       if let share = self.share { $0.share = share.message }
+      if let permission = self.sharePermission { $0.sharePermission = UInt32(permission.rawValue) }
       if let unix = self.unix { $0.unix = unix.message }
       if let count = self.directoryCount { $0.directoryCount = count }
       if let trash = self.trash { $0.trash = trash.message }

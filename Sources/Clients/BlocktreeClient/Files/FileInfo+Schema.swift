@@ -82,6 +82,7 @@ extension FileInfo {
     self.share = message.hasShare ? FolderShare(message.share) : nil
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
     self.holeByteCount = min(message.holeBytes, message.storedBytes)
+    self.sharePermission = message.hasSharePermission ? UInt8(message.sharePermission & 7) : nil
   }
 }
 

@@ -134,6 +134,9 @@ public struct FileInfo: Hashable, Sendable {
   public var isCutOff: Bool
   /// For a shared folder: its people. Nil for the files and directories in it.
   public var share: FolderShare?
+  /// At or below a shared folder: the caller's permission, which applies instead of the mode. Nil in answers about new
+  /// names.
+  package var sharePermission: UInt8?
   /// Unix owner, group and mode that a machine has stored for the file, if any.
   public var unix: UnixAttributes?
   /// For a directory: the number of its subdirectories; nil if the process does not know it.

@@ -77,7 +77,7 @@ package struct Listings: Sendable {
         let isShown = access.isOpen || isReadable && entry.key != nil
         switch description {
         case .info(let info):
-          if isShown || access.reveals(info, to: caller) { listed.info = info }
+          if isShown || access.reveals(info, to: caller) { listed.info = info.seen(by: caller, access) }
         case .damaged: listed.isDamaged = isShown
         case .unreachable: break
         }

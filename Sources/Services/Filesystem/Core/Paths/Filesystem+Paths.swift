@@ -487,7 +487,7 @@ extension Filesystem {
     try self.requirePermission([], of: place.known.record, at: place.place, for: caller)
     var info = self.info(of: place.known.record, key: place.state.key)
     info.isStale = place.isStale
-    return info
+    return info.seen(by: caller, place.place.access)
   }
 
   /// The error for removing a directory whose name is not stored here: the root directory or the home.
