@@ -820,6 +820,9 @@ public nonisolated struct Blocktree_V1_StatRequest: Sendable {
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
   public mutating func clearLease() {self._lease = nil}
 
+  /// Asks for `access`. Ignored with `open_file`, `known` or `lease`, and in a Session.
+  public var withAccess: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -829,37 +832,152 @@ public nonisolated struct Blocktree_V1_StatRequest: Sendable {
 }
 
 /// Answers Stat.
-public nonisolated struct Blocktree_V1_StatResponse: Sendable {
+public nonisolated struct Blocktree_V1_StatResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The description. Absent only if `lease` is set, and the directory has no such name.
   public var info: Blocktree_V1_FileInfo {
-    get {_info ?? Blocktree_V1_FileInfo()}
-    set {_info = newValue}
+    get {_storage._info ?? Blocktree_V1_FileInfo()}
+    set {_uniqueStorage()._info = newValue}
   }
   /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {self._info != nil}
+  public var hasInfo: Bool {_storage._info != nil}
   /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {self._info = nil}
+  public mutating func clearInfo() {_uniqueStorage()._info = nil}
 
   /// The lease, if it was requested and granted.
   public var lease: Blocktree_V1_LeaseGrant {
-    get {_lease ?? Blocktree_V1_LeaseGrant()}
-    set {_lease = newValue}
+    get {_storage._lease ?? Blocktree_V1_LeaseGrant()}
+    set {_uniqueStorage()._lease = newValue}
   }
   /// Returns true if `lease` has been explicitly set.
-  public var hasLease: Bool {self._lease != nil}
+  public var hasLease: Bool {_storage._lease != nil}
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
-  public mutating func clearLease() {self._lease = nil}
+  public mutating func clearLease() {_uniqueStorage()._lease = nil}
+
+  /// The answer to `with_access`. Earlier releases do not send it.
+  public var access: Blocktree_V1_AccessContext {
+    get {_storage._access ?? Blocktree_V1_AccessContext()}
+    set {_uniqueStorage()._access = newValue}
+  }
+  /// Returns true if `access` has been explicitly set.
+  public var hasAccess: Bool {_storage._access != nil}
+  /// Clears the value of `access`. Subsequent reads from it will return its default value.
+  public mutating func clearAccess() {_uniqueStorage()._access = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _info: Blocktree_V1_FileInfo? = nil
-  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// The facts that decide who can read and write a file, apart from its own FileInfo.
+///
+/// It is complete for the file's owner, the people of its share, the owner of the root directory, and callers that may
+/// see all directories above the file. Other callers learn only about their own access.
+public nonisolated struct Blocktree_V1_AccessContext: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path without symbolic links. Empty if the caller learns only about its own access.
+  public var path: String = String()
+
+  /// The owner of the root directory. Empty if `path` is empty.
+  public var rootOwner: String = String()
+
+  /// The callers that reach the file by this path. For a shared folder, only the keys are set.
+  public var audience: Blocktree_V1_Audience {
+    get {_audience ?? Blocktree_V1_Audience()}
+    set {_audience = newValue}
+  }
+  /// Returns true if `audience` has been explicitly set.
+  public var hasAudience: Bool {self._audience != nil}
+  /// Clears the value of `audience`. Subsequent reads from it will return its default value.
+  public mutating func clearAudience() {self._audience = nil}
+
+  /// The callers that reach the file's names in other directories; at most 16. Only with `caller_may_manage`.
+  public var otherNames: [Blocktree_V1_Audience] = []
+
+  /// Whether the file has names in directories that `other_names` does not cover.
+  public var omitsNames: Bool = false
+
+  /// The key holders that are known to be processes.
+  public var processes: [String] = []
+
+  /// Whether the caller may write the file, or add names to the directory.
+  public var callerMayWrite: Bool = false
+
+  /// Whether the caller has an owner's rights for the file, or owns the root directory.
+  public var callerMayManage: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _audience: Blocktree_V1_Audience? = nil
+}
+
+/// The callers that reach the files in one directory. A depth is the number of names in a path: 0 for the root.
+public nonisolated struct Blocktree_V1_Audience: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Outside shares: permission 1 for principals and groups that may pass this directory and all above it, and 0 for
+  /// exceptions. Without an entry, the innermost listed group counts; without one, 0. At most 256.
+  public var passage: [Blocktree_V1_AccessEntry] = []
+
+  /// Whether anonymous callers may pass.
+  public var isOpenToAnonymous: Bool = false
+
+  /// The innermost share. If the caller may not see it, it has the manager "/" and no members.
+  public var share: Blocktree_V1_Share {
+    get {_share ?? Blocktree_V1_Share()}
+    set {_share = newValue}
+  }
+  /// Returns true if `share` has been explicitly set.
+  public var hasShare: Bool {self._share != nil}
+  /// Clears the value of `share`. Subsequent reads from it will return its default value.
+  public mutating func clearShare() {self._share = nil}
+
+  /// The depth of the shared folder.
+  public var shareDepth: UInt32 = 0
+
+  /// The keys that open the directory; at most 256.
+  public var keys: [Blocktree_V1_HeldKey] = []
+
+  /// Whether more callers may reach the files than this message shows.
+  public var isPartial: Bool = false
+
+  /// The depth of the files in the directory.
+  public var depth: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _share: Blocktree_V1_Share? = nil
+}
+
+/// A readcap of a directory above a file.
+public nonisolated struct Blocktree_V1_HeldKey: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the holder's credential.
+  public var holder: String = String()
+
+  /// The depth of the directory.
+  public var depth: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// Asks for one page of a directory.
@@ -4506,7 +4624,7 @@ nonisolated extension Blocktree_V1_KnownFile: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0\u{1}lease\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0\u{1}lease\0\u{3}with_access\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4519,6 +4637,7 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
       case 3: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._known) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.withAccess) }()
       default: break
       }
     }
@@ -4544,6 +4663,9 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._lease {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
+    if self.withAccess != false {
+      try visitor.visitSingularBoolField(value: self.withAccess, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4553,6 +4675,7 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.openFile != rhs.openFile {return false}
     if lhs._known != rhs._known {return false}
     if lhs._lease != rhs._lease {return false}
+    if lhs.withAccess != rhs.withAccess {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -4560,7 +4683,91 @@ nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0\u{1}access\0")
+
+  fileprivate class _StorageClass {
+    var _info: Blocktree_V1_FileInfo? = nil
+    var _lease: Blocktree_V1_LeaseGrant? = nil
+    var _access: Blocktree_V1_AccessContext? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _info = source._info
+      _lease = source._lease
+      _access = source._access
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._info) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._lease) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._access) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._info {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._lease {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._access {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._info != rhs_storage._info {return false}
+        if _storage._lease != rhs_storage._lease {return false}
+        if _storage._access != rhs_storage._access {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_AccessContext: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".AccessContext"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}root_owner\0\u{1}audience\0\u{3}other_names\0\u{3}omits_names\0\u{1}processes\0\u{3}caller_may_write\0\u{3}caller_may_manage\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4568,8 +4775,14 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.rootOwner) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._audience) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.otherNames) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.omitsNames) }()
+      case 6: try { try decoder.decodeRepeatedStringField(value: &self.processes) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.callerMayWrite) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.callerMayManage) }()
       default: break
       }
     }
@@ -4580,18 +4793,141 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
     // allocates stack space for every if/case branch local when no optimizations
     // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
     // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._info {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.rootOwner.isEmpty {
+      try visitor.visitSingularStringField(value: self.rootOwner, fieldNumber: 2)
+    }
+    try { if let v = self._audience {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
     } }()
-    try { if let v = self._lease {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
+    if !self.otherNames.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.otherNames, fieldNumber: 4)
+    }
+    if self.omitsNames != false {
+      try visitor.visitSingularBoolField(value: self.omitsNames, fieldNumber: 5)
+    }
+    if !self.processes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.processes, fieldNumber: 6)
+    }
+    if self.callerMayWrite != false {
+      try visitor.visitSingularBoolField(value: self.callerMayWrite, fieldNumber: 7)
+    }
+    if self.callerMayManage != false {
+      try visitor.visitSingularBoolField(value: self.callerMayManage, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
-    if lhs._info != rhs._info {return false}
-    if lhs._lease != rhs._lease {return false}
+  public static func ==(lhs: Blocktree_V1_AccessContext, rhs: Blocktree_V1_AccessContext) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.rootOwner != rhs.rootOwner {return false}
+    if lhs._audience != rhs._audience {return false}
+    if lhs.otherNames != rhs.otherNames {return false}
+    if lhs.omitsNames != rhs.omitsNames {return false}
+    if lhs.processes != rhs.processes {return false}
+    if lhs.callerMayWrite != rhs.callerMayWrite {return false}
+    if lhs.callerMayManage != rhs.callerMayManage {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_Audience: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".Audience"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}passage\0\u{3}is_open_to_anonymous\0\u{1}share\0\u{3}share_depth\0\u{1}keys\0\u{3}is_partial\0\u{1}depth\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.passage) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isOpenToAnonymous) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._share) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.shareDepth) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.keys) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.isPartial) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.passage.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.passage, fieldNumber: 1)
+    }
+    if self.isOpenToAnonymous != false {
+      try visitor.visitSingularBoolField(value: self.isOpenToAnonymous, fieldNumber: 2)
+    }
+    try { if let v = self._share {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if self.shareDepth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.shareDepth, fieldNumber: 4)
+    }
+    if !self.keys.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.keys, fieldNumber: 5)
+    }
+    if self.isPartial != false {
+      try visitor.visitSingularBoolField(value: self.isPartial, fieldNumber: 6)
+    }
+    if self.depth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_Audience, rhs: Blocktree_V1_Audience) -> Bool {
+    if lhs.passage != rhs.passage {return false}
+    if lhs.isOpenToAnonymous != rhs.isOpenToAnonymous {return false}
+    if lhs._share != rhs._share {return false}
+    if lhs.shareDepth != rhs.shareDepth {return false}
+    if lhs.keys != rhs.keys {return false}
+    if lhs.isPartial != rhs.isPartial {return false}
+    if lhs.depth != rhs.depth {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_HeldKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".HeldKey"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holder\0\u{1}depth\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.holder) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.holder.isEmpty {
+      try visitor.visitSingularStringField(value: self.holder, fieldNumber: 1)
+    }
+    if self.depth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_HeldKey, rhs: Blocktree_V1_HeldKey) -> Bool {
+    if lhs.holder != rhs.holder {return false}
+    if lhs.depth != rhs.depth {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
