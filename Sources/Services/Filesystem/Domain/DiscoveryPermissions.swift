@@ -31,8 +31,8 @@ package struct DiscoveryPermissions: Sendable {
     _ scope: TreePath, by caller: CallerIdentity
   ) async throws(FilesystemError) -> DiscoveryPermissionDecision {
     // Anonymous callers have the permissions of everyone, which are checked later if they matter.
-    let mayReachHome = caller == .anonymous ? true : try await self.ancestorsPermitTraversal(caller)
-    var walk = DiscoveryPermissionWalk(caller: caller, mayPass: mayReachHome)
+    let access: PathAccess = caller == .anonymous ? .open : try await self.core.accessAboveHome(for: caller)
+    var walk = DiscoveryPermissionWalk(caller: caller, access: access)
     var lookCount = 0
     var state = self.core.homeDirectory
     var isThere = true
@@ -122,17 +122,17 @@ struct DiscoveryPermissionWalk: Sendable {
   let caller: CallerIdentity
   /// Whether everyone may read all directories so far.
   private var othersMayRead = true
-  /// Whether the caller may pass all directories so far.
-  private var callerMayPass: Bool
+  /// The caller's access by the directories so far.
+  private var access: PathAccess
   /// Whether the caller may read the last directory, and pass all above it.
   private var callerMayReadLast = false
   /// Whether a readcap gives the caller the key of the last directory.
   private var callerCanDecryptLast = false
 
-  /// - Parameter mayPass: whether the caller may pass the directories above the first one.
-  init(caller: CallerIdentity, mayPass: Bool) {
+  /// - Parameter access: the caller's access by the directories above the first one.
+  init(caller: CallerIdentity, access: PathAccess) {
     self.caller = caller
-    self.callerMayPass = mayPass
+    self.access = access
   }
 
   /// Whether the rest of the path can still permit the query. Below a closed directory, it cannot for anonymous
@@ -141,12 +141,13 @@ struct DiscoveryPermissionWalk: Sendable {
 
   /// Adds the permissions of the next directory on the way.
   mutating func addDirectory(_ record: InodeRecord) {
-    let rules = record.attributes.part.rules
-    self.othersMayRead = self.othersMayRead && Self.permits([.read, .execute], rules, .anonymous)
-    self.callerMayReadLast = self.callerMayPass && Self.permits(.read, rules, self.caller)
-    self.callerMayPass = self.callerMayPass && Self.permits(.execute, rules, self.caller)
-    self.callerCanDecryptLast =
-      self.callerCanDecryptLast && !record.attributes.part.isCutOff || self.holdsReadcap(record)
+    let directory: AttributesPart = record.attributes.part
+    self.othersMayRead =
+      self.othersMayRead && PathAccess.open.permits([.read, .execute], by: directory, for: .anonymous)
+    self.callerCanDecryptLast = self.canDecrypt(directory)
+    let isReached: Bool = self.access.isOpen || directory.share != nil
+    self.callerMayReadLast = isReached && self.access.permits(.read, by: directory, for: self.caller)
+    if isReached { self.access = self.access.entering(directory, for: self.caller) }
   }
 
   /// The reason why a caller may ask.
@@ -159,14 +160,12 @@ struct DiscoveryPermissionWalk: Sendable {
 
   /// Whether the caller may ask about the inode at the end of the path.
   func permission(_ record: InodeRecord) -> PermissionGrantee? {
-    let rules = record.attributes.part.rules
-    let others: Trust.Permission = record.attributes.part.type == .directory ? [.read, .execute] : .read
-    if self.caller != .anonymous {
-      if self.callerCanDecryptLast && !record.attributes.part.isCutOff || self.holdsReadcap(record) { return .own }
-      // Permissions for everyone count only if the directories above let the caller pass.
-      if Self.permits(.read, self.callerMayPass ? rules : rules.belowClosedDirectory, self.caller) { return .own }
+    let file: AttributesPart = record.attributes.part
+    let others: Trust.Permission = file.type == .directory ? [.read, .execute] : .read
+    if self.caller != .anonymous, self.canDecrypt(file) || self.access.permits(.read, by: file, for: self.caller) {
+      return .own
     }
-    return self.othersMayRead && Self.permits(others, rules, .anonymous) ? .others : nil
+    return self.othersMayRead && PathAccess.open.permits(others, by: file, for: .anonymous) ? .others : nil
   }
 
   /// Whether the caller may ask about a missing name in the last directory.
@@ -175,12 +174,7 @@ struct DiscoveryPermissionWalk: Sendable {
     return self.othersMayRead ? .others : nil
   }
 
-  private func holdsReadcap(_ record: InodeRecord) -> Bool {
-    guard let path = self.caller.path else { return false }
-    return record.attributes.part.readcaps.contains { $0.principal == path }
-  }
-
-  private static func permits(_ wanted: Trust.Permission, _ rules: AccessRules, _ caller: CallerIdentity) -> Bool {
-    rules.permits(wanted, caller: caller)
+  private func canDecrypt(_ file: AttributesPart) -> Bool {
+    self.callerCanDecryptLast && !file.isCutOff || self.access.holdsKey(of: file, self.caller)
   }
 }

@@ -33,7 +33,8 @@ extension AttributeOperations {
           path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
-      return try await self.attemptExtendedAttributeChange(change, of: name, in: known.record, inode, request)
+      return try await self.attemptExtendedAttributeChange(change, of: name, in: known.record, inode, request)?
+        .seen(by: request.caller, place.access)
     }
   }
 

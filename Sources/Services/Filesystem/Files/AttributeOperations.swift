@@ -27,6 +27,7 @@ package struct AttributeOperations: Sendable {
       try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)
       var info = try await self.set(change, of: inode, known.record, place.access, mayWrite: mayWrite, request)
+      info = info?.seen(by: request.caller, place.access)
       guard info != nil, change.trash != nil else { return info }
       await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
       // Clients compare the answer with their request.
@@ -41,7 +42,7 @@ package struct AttributeOperations: Sendable {
     try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       let (inode, known) = try await self.handles.newestVersion(file)
       let mayWrite = file.permitted.contains(.write)
-      return try await self.set(change, of: inode, known.record, .open, mayWrite: mayWrite, request)
+      return try await self.set(change, of: inode, known.record, file.access, mayWrite: mayWrite, request)
     }
   }
 

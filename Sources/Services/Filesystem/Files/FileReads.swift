@@ -25,7 +25,9 @@ package struct FileReads: Sendable {
       try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file || state.type == .credential else { throw .wrongType }
-      return try await FileReader.pinning(known, state, in: self.core)
+      let directory: FileID? = place.access.share == nil ? nil : place.parentWithinHome?.fileID
+      let use = FileUse(fileID: state.fileID, caller: caller, path: place.path, sharedDirectory: directory)
+      return try await FileReader.pinning(known, state, in: self.core)?.serving(use, place.access)
     }
   }
 
@@ -59,7 +61,9 @@ package struct FileReads: Sendable {
 /// Reads one version of a file. If this process stores the file, that version stays available as long as the reader
 /// exists. Otherwise, a read may throw `versionGone` after the file has changed.
 package struct FileReader: Sendable {
-  package let info: FileInfo
+  package private(set) var info: FileInfo
+  /// Nil if the process reads for itself.
+  private var use: FileUse?
   private let content: FileContentIO
   private let part: ContentPart
   private let version: Version
@@ -80,6 +84,20 @@ package struct FileReader: Sendable {
     self.credential = known.record.attributes.part.type == .credential ? known.record.credential : nil
     self.tree = known.tree
     self.versionPin = versionPin
+  }
+
+  /// The reader for a caller.
+  func serving(_ use: FileUse, _ access: PathAccess) -> FileReader {
+    var reader: FileReader = self
+    (reader.use, reader.info) = (use, self.info.seen(by: use.caller, access))
+    return reader
+  }
+
+  /// Throws if a share no longer lets the caller read the file, even if it was moved, deleted or closed meanwhile.
+  func requireSharePermission(in filesystem: Filesystem) async throws(FilesystemError) {
+    var review = ShareReview(filesystem)
+    guard let use, let verdict = try? await review.verdict(on: use, lastInfo: self.info) else { return }
+    guard verdict.permitted.contains(.read) else { throw .permissionDenied }
   }
 
   /// Reads at most `FileReads.readByteCountMax` bytes. Returns fewer at the end of the file.

@@ -65,9 +65,9 @@ package struct FileWrites: Sendable {
       guard file == nil || file == state.fileID else {
         throw .fileChanged
       }
-      return try await self.changeContent(state, change, request) { record throws(FilesystemError) in
+      return try await self.changeContent(state, change, place.access, request) { record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
-      }
+      }?.seen(by: request.caller, place.access)
     }
   }
 
@@ -81,7 +81,7 @@ package struct FileWrites: Sendable {
     try change.checkDataSize()
     let info = try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo?? in
       let state = try await self.handles.state(toWrite: file)
-      return .some(try await self.changeContent(state, change, under: lock, request) { _ in })
+      return .some(try await self.changeContent(state, change, under: lock, file.access, request) { _ in })
     }
     guard let info else { throw .notFound }
     return info
@@ -90,21 +90,21 @@ package struct FileWrites: Sendable {
   /// - Parameter judge: checks permissions with the record that is about to change.
   /// - Returns: nil when the file was removed.
   private func changeContent(
-    _ state: InodeState, _ change: ContentChange, under lock: RequiredLock? = nil, _ request: OperationContext,
-    _ judge: (InodeRecord) throws(FilesystemError) -> Void
+    _ state: InodeState, _ change: ContentChange, under lock: RequiredLock? = nil, _ access: PathAccess,
+    _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> FileInfo? {
     guard let key = state.key else { throw .noKey(state.fileID) }
     return try await state.changes.runExclusively { () async throws(FilesystemError) in
       try await Retry.whileNil { () throws(FilesystemError) -> FileInfo?? in
-        try await self.attemptContentChange(change, of: state, key: key, under: lock, request, judge)
+        try await self.attemptContentChange(change, of: state, key: key, under: lock, access, request, judge)
       }
     }
   }
 
   /// Nil if another change interfered, and nothing was done. Contains nil if the file was removed.
   private func attemptContentChange(
-    _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ request: OperationContext,
-    _ judge: (InodeRecord) throws(FilesystemError) -> Void
+    _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ access: PathAccess,
+    _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> FileInfo?? {
     if try await self.core.results.find(request.identifiedOperation, in: state.fileID.generation) != nil {
       return .some(try await self.core.newestRecord(state.fileID).map { self.core.info(of: $0, key: key) })
@@ -112,7 +112,7 @@ package struct FileWrites: Sendable {
     guard let known = try await self.core.newestVersion(state) else { return .some(nil) }
     try judge(known.record)
     if wanted.isNeedlessEnlargement(in: known.record.content.part) { return self.core.info(of: known.record, key: key) }
-    let attributes = try await wanted.permittedAttributes(of: known.record, self.core, request)
+    let attributes = try await wanted.permittedAttributes(of: known.record, access, self.core, request)
     var change = FileContentIO.ChangedContent(content: known.record.content.part, tree: known.tree)
     do throws(FilesystemError) {
       try await wanted.apply(to: &change, self.core.content, key: key, version: known.record.version)

@@ -243,6 +243,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       // Check regularly that the caller may still read the file.
       if self.filesystem.now() - judged >= Self.permissionCheckInterval {
         try await self.requireReadable(request, as: reader.info.fileID, caller)
+        try await present.requireSharePermission(in: self.filesystem)
         judged = self.filesystem.now()
       }
       (reader, bytes) = try await next

@@ -50,7 +50,7 @@ struct LeasedReads: Sendable {
           lease, of: directory, at: place, named: file, files: record.map { [$0.fileID] } ?? [], for: caller)
       }
       guard record != nil || grant != nil else { throw .notFound }
-      return (record.map { self.core.info(of: $0, key: place.found?.state.key) }, grant)
+      return (record.map { self.core.info(of: $0, key: place.found?.state.key).seen(by: caller, place.access) }, grant)
     }
   }
 

@@ -30,7 +30,8 @@ struct FileHandles: Sendable {
       }
     }
     return FoundFile(
-      path: place.path, inode: state, info: self.core.info(of: known.record, key: state.key), permitted: permitted)
+      path: place.path, inode: state, info: self.core.info(of: known.record, key: state.key), permitted: permitted,
+      sharedDirectory: DirectoryInShare(place.parentWithinHome?.fileID, place.access))
   }
 
   /// Finds a file that a caller had open at a process that no longer runs.
@@ -265,7 +266,8 @@ struct FoundFile: Sendable {
   let inode: InodeState
   let info: FileInfo
   /// The caller's permissions, limited to reading and writing.
-  let permitted: Permission
+  var permitted: Permission
   /// Whether the file's rules gave the caller any permission when the file was first opened; nil to check now.
   var wasPermittedWithoutReadcap: Bool?
+  var sharedDirectory: DirectoryInShare?
 }

@@ -43,7 +43,7 @@ struct OpenFileCaller: Sendable {
 /// One opening of a file, with its lease and locks.
 ///
 /// The file is identified by its id, so it stays open when it is renamed or removed. The caller's permissions are those
-/// from when it was opened.
+/// from when it was opened, unless a ``ShareReview`` restricts them.
 ///
 /// Changes to the file and its locks go through its actor (``OpenFileActor``), one at a time. Signs of life from the
 /// owner are recorded here directly.
@@ -65,6 +65,8 @@ final class OpenFile: Sendable {
     var path: TreePath
     /// The file, with its key when it was last found.
     var inode: InodeState
+    var permitted: Permission
+    var sharedDirectory: DirectoryInShare?
     /// The time at which the file is closed without a sign of life from its owner.
     var leaseExpiry: Instant
     /// Nil while the file is open.
@@ -101,7 +103,7 @@ final class OpenFile: Sendable {
   /// The path of that caller.
   let principal: TreePath
   /// The caller's permissions for the file.
-  let permitted: Permission
+  var permitted: Permission { self.state.withLock { $0.permitted } }
   /// Whether the file's rules, not only a readcap, gave the caller any permission when the file was opened.
   let wasPermittedWithoutReadcap: Bool
   /// The opening as the file's cluster knows it. The cluster does not delete the file while it exists.
@@ -119,14 +121,13 @@ final class OpenFile: Sendable {
   ) {
     self.fileID = opening.fileID
     self.opening = opening
-    self.permitted = found.permitted
     self.wasPermittedWithoutReadcap = found.wasPermittedWithoutReadcap ?? Self.admits(found.info.rules, caller.identity)
     (self.caller, self.principal, self.slot) = (caller.identity, caller.principal, caller.slot)
     self.owner = owner
     self.state = Mutex(
       State(
-        path: found.path, inode: found.inode, leaseExpiry: now + OpenFileLimits.lease, lockExpiry: now,
-        credential: caller.credential))
+        path: found.path, inode: found.inode, permitted: found.permitted, sharedDirectory: found.sharedDirectory,
+        leaseExpiry: now + OpenFileLimits.lease, lockExpiry: now, credential: caller.credential))
   }
 
   private static func admits(_ rules: AccessRules, _ caller: CallerIdentity) -> Bool {
@@ -136,6 +137,27 @@ final class OpenFile: Sendable {
   /// Whether the caller has lost all permissions that the file's rules gave it, and is not the owner.
   func callerLostAllAccess(by rules: AccessRules) -> Bool {
     self.wasPermittedWithoutReadcap && rules.owner != self.principal && !Self.admits(rules, self.caller)
+      && self.access.share == nil
+  }
+
+  /// The caller's access by the share that the file is in. Other directories do not affect an open file.
+  var access: PathAccess { self.state.withLock { $0.sharedDirectory?.access ?? .open } }
+
+  var use: FileUse {
+    self.state.withLock {
+      FileUse(fileID: self.fileID, caller: self.caller, path: $0.path, sharedDirectory: $0.sharedDirectory?.fileID)
+    }
+  }
+
+  /// Takes lost permissions away. Closes the file if none remain, or if its locks may rely on a lost one.
+  func restrict(to verdict: ShareReview.Verdict) {
+    self.state.withLock { state in
+      state.sharedDirectory = verdict.directory
+      if state.permitted.isSubset(of: verdict.permitted) { return }
+      state.permitted.formIntersection(verdict.permitted)
+      let mayHaveLocks: Bool = state.token != 0 || !state.changeCount.isMultiple(of: 2)
+      if state.permitted.isEmpty || mayHaveLocks { state.closeReason = state.closeReason ?? .revoked }
+    }
   }
 
   /// The credential of the last caller, if known.

@@ -13,6 +13,7 @@ extension OpenFiles {
     case close([Entry])
     case keepLocks(Generation, [OpenFile])
     case keepOpen(Generation, [OpenFile])
+    case checkShares(Generation, [OpenFile])
     case checkOwners(String, [OpenFile])
     case checkCredentials([OpenFile])
   }
@@ -52,6 +53,7 @@ extension OpenFiles {
           subjects[.locks(entry.file.fileID.generation), default: []].append(entry.file)
         }
         subjects[.files(entry.file.fileID.generation), default: []].append(entry.file)
+        subjects[.shares(entry.file.fileID.generation), default: []].append(entry.file)
         if let owner = entry.file.owner { subjects[.owners(owner.processPath), default: []].append(entry.file) }
         if entry.file.credential != nil { subjects[.credentials, default: []].append(entry.file) }
       }
@@ -69,6 +71,7 @@ extension OpenFiles {
         switch subject {
         case .locks(let generation): duties.append(.keepLocks(generation, files))
         case .files(let generation): duties.append(.keepOpen(generation, files))
+        case .shares(let generation): duties.append(.checkShares(generation, files))
         case .owners(let process): duties.append(.checkOwners(process, files))
         case .credentials: duties.append(.checkCredentials(files))
         }
@@ -87,6 +90,11 @@ extension OpenFiles {
     case .keepOpen(let generation, let files):
       (subject, began) = (.files(generation), self.now())
       await self.keepOpen(files, in: generation)
+    case .checkShares(let generation, let files):
+      (subject, began) = (.shares(generation), self.now())
+      await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
+        await ShareReview.restrict(files, in: self.filesystem)
+      }
     case .checkOwners(let process, let files):
       (subject, began) = (.owners(process), self.now())
       await self.checkOwners(of: files, at: process)

@@ -43,8 +43,9 @@ extension OpenFiles {
   }
 
   package func stat(_ address: String, for caller: CallerIdentity) async throws(FilesystemError) -> FileInfo {
-    let (inode, known) = try await self.parts.handles.newestVersion(self.findOpenFile(address, for: caller).file)
-    return self.filesystem.info(of: known.record, key: inode.key)
+    let file: OpenFile = try self.findOpenFile(address, for: caller).file
+    let (inode, known) = try await self.parts.handles.newestVersion(file)
+    return self.filesystem.info(of: known.record, key: inode.key).seen(by: caller, file.access)
   }
 
   /// Begins to read an open file.
@@ -55,7 +56,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> FileReader {
     let file = try self.findOpenFile(address, for: caller).file
     guard file.permitted.contains(.read) else { throw .permissionDenied }
-    return try await self.parts.reads.openForReading(file, since: version)
+    return try await self.parts.reads.openForReading(file, since: version).serving(file.use, file.access)
   }
 
   /// Writes bytes to an open file in one atomic step. The data is durable when this returns.
@@ -88,7 +89,7 @@ extension OpenFiles {
       if let offset, attributes == nil, data.count <= FileWrites.openFileWriteByteCountMax {
         let waiting = WaitingWrite(data, at: offset, sealed: sealed, request.about(file.fileID))
         await file.writes.wait(for: former, before: operation, offering: waiting)
-        if let outcome = waiting.outcome { return try outcome.get() }
+        if let outcome = waiting.outcome { return try outcome.get().seen(by: file.caller, file.access) }
       } else {
         await file.writes.wait(for: former, before: operation)
       }
@@ -135,7 +136,7 @@ extension OpenFiles {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
       try await self.parts.attributes.setAttributes(of: file, change, request.about(file.fileID))
-    }
+    }.seen(by: file.caller, file.access)
   }
 
   package func extendedAttributes(
@@ -150,7 +151,7 @@ extension OpenFiles {
     let file = try self.findOpenFile(address, for: request.caller).file
     return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
       try await self.parts.attributes.changeExtendedAttribute(name, of: file, change, request.about(file.fileID))
-    }
+    }.seen(by: file.caller, file.access)
   }
 
   private func changeContent(
@@ -159,6 +160,7 @@ extension OpenFiles {
     let entry = try self.findOpenFile(address, for: request.caller)
     let write = OpenFileWrite(change: change, request: request.about(entry.file.fileID), precedingOperation: former)
     return try await Self.ask(entry.actor, write, as: OpenFileActorMessage.write)
+      .seen(by: request.caller, entry.file.access)
   }
 
   /// The result of a lock request.

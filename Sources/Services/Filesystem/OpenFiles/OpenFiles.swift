@@ -19,7 +19,8 @@ package import Trust
 /// them until their lease ends.
 ///
 /// Callers keep the permissions from when they opened the file. But a file is closed within seconds when the caller's
-/// credential is removed, and a file with locks also when the caller has lost all permissions for it.
+/// credential is removed, and a file with locks also when the caller has lost all permissions for it. In shared
+/// folders, the present permissions apply within seconds; see ``ShareReview``.
 ///
 /// The cluster that stores a file knows that it is open. It does not delete the file before all openings are closed or
 /// their leases have ended.
@@ -57,6 +58,7 @@ package final class OpenFiles: Sendable {
   enum MaintenanceSubject: Hashable, Sendable {
     case locks(Generation)
     case files(Generation)
+    case shares(Generation)
     case owners(String)
     case credentials
   }
@@ -179,8 +181,8 @@ package final class OpenFiles: Sendable {
       throw .sector(.notServing)
     }
     return Opened(
-      address: address.description, lease: OpenFileLimits.lease, info: held.found.info, wasMade: held.wasMade,
-      holder: file.holder, proof: self.newProofIfDue(of: file) ?? [])
+      address: address.description, lease: OpenFileLimits.lease, info: held.found.info.seen(by: caller, file.access),
+      wasMade: held.wasMade, holder: file.holder, proof: self.newProofIfDue(of: file) ?? [])
   }
 
   /// Nil while the last proof is recent enough.
@@ -229,7 +231,15 @@ package final class OpenFiles: Sendable {
       proof.permitted.contains(writes ? .write : .read)
     else { return nil }
     do throws(FilesystemError) {
-      return try await self.registerHandle(self.parts.handles.file(reopenedBy: proof))
+      var found: FoundFile = try await self.parts.handles.file(reopenedBy: proof)
+      var review = ShareReview(self.filesystem)
+      let use = FileUse(fileID: known.file, caller: caller, path: found.path, sharedDirectory: proof.sharedDirectory)
+      if let verdict = try await review.verdict(on: use) {
+        found.permitted.formIntersection(verdict.permitted)
+        found.sharedDirectory = verdict.directory
+      }
+      guard found.permitted.contains(writes ? .write : .read) else { return nil }
+      return try await self.registerHandle(found)
     } catch {
       switch error {
       // The proof does not help. The caller then opens the file by its path, which may lead to another cluster.
@@ -267,18 +277,16 @@ package final class OpenFiles: Sendable {
     by request: OperationContext
   ) async throws(FilesystemError) -> ClusterRegisteredFile? {
     let principal = try request.writingPrincipal()
-    let found = try await self.parts.handles.file(path, for: request.caller)
+    var found = try await self.parts.handles.file(path, for: request.caller)
     guard found.inode.fileID == made else {
       if creation.isExclusive { throw .alreadyExists }
       return nil
     }
     // The stored result does not prove that the operation created the file: it may have changed another owner's file.
-    // The creator is the file's owner, and an owner can grant itself both permissions.
-    let isOwn = found.info.rules.owner == principal
-    let permitted: Permission = isOwn ? [.read, .write] : found.permitted
-    guard permitted.contains(.write) else { throw .permissionDenied }
-    let own = FoundFile(path: found.path, inode: found.inode, info: found.info, permitted: permitted)
-    guard var held = try await self.registerHandle(own) else { return nil }
+    // The creator is the file's owner, and outside shares an owner can grant itself both permissions.
+    if found.info.rules.owner == principal, found.sharedDirectory == nil { found.permitted = [.read, .write] }
+    guard found.permitted.contains(.write) else { throw .permissionDenied }
+    guard var held = try await self.registerHandle(found) else { return nil }
     held.wasMade = true
     return held
   }
@@ -306,7 +314,7 @@ package final class OpenFiles: Sendable {
     var isKnown = true
     let madeEarlier: FileID
     do throws(FilesystemError) {
-      let (info, inode) = try await self.parts.uploads.makeFileAfterPreparing(
+      let (info, inode, sharedDirectory) = try await self.parts.uploads.makeFileAfterPreparing(
         path, mode: creation.mode, unix: creation.unix, takesName: creation.isExclusive, request
       ) { file throws(FilesystemError) in
         let open = OpenInode(file, opening: .random())
@@ -322,7 +330,8 @@ package final class OpenFiles: Sendable {
       }
       if isKnown, let open = held, info.fileID == open.fileID {
         let found = FoundFile(
-          path: path.fileReference.path, inode: inode, info: info, permitted: [.read, .write])
+          path: path.fileReference.path, inode: inode, info: info, permitted: [.read, .write],
+          sharedDirectory: sharedDirectory)
         return ClusterRegisteredFile(open: open, found: found, wasMade: true)
       }
       madeEarlier = info.fileID

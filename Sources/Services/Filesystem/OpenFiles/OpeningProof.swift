@@ -7,7 +7,7 @@ internal import Trust
 ///
 /// The caller stores the proof. If the process fails, another process for the same directory opens the file again with
 /// the same rights, even if the permissions have changed. POSIX requires this: a program keeps the rights that it
-/// opened a file with.
+/// opened a file with. Only a ``ShareReview`` restricts them.
 struct OpeningProof: Hashable, Sendable {
   let fileID: FileID
   /// The process at which the file was open.
@@ -24,6 +24,8 @@ struct OpeningProof: Hashable, Sendable {
   /// The key of the file; nil if there is none. Needed when the file has no name any more, so that no directory
   /// contains its key.
   let key: SealedOpenFileKey?
+  /// The directory of a file that was in a share.
+  let sharedDirectory: FileID?
 
   /// Nanoseconds for which a proof is valid.
   static let lifetime: UInt64 = 86_400_000_000_000
@@ -32,7 +34,7 @@ struct OpeningProof: Hashable, Sendable {
   private static let label = "blocktree/open-file"
 
   /// The proof in `CanonicalWriter`'s encoding, version 1: generation, inode, process, principal, permissions,
-  /// `wasPermittedWithoutReadcap`, path, time, sealed key.
+  /// `wasPermittedWithoutReadcap`, path, time, sealed key. In a share, generation and inode of the directory follow.
   var bytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.label)
     writer.write(self.fileID.generation.rawValue)
@@ -44,6 +46,10 @@ struct OpeningProof: Hashable, Sendable {
     writer.write(bytes: self.lastKnownPath.bytes)
     writer.write(UInt64(bitPattern: self.issued))
     writer.write(bytes: self.key?.bytes ?? [])
+    if let sharedDirectory {
+      writer.write(sharedDirectory.generation.rawValue)
+      writer.write(sharedDirectory.inode.rawValue)
+    }
     return writer.bytes
   }
 
@@ -57,6 +63,9 @@ struct OpeningProof: Hashable, Sendable {
     self.lastKnownPath = try Self.path(&reader)
     self.issued = Int64(bitPattern: try reader.integer())
     self.key = SealedOpenFileKey(bytes: try reader.bytes(countMax: SealedOpenFileKey.byteCount))
+    let isAtEnd: Bool = (try? reader.requireAtEnd()) != nil
+    self.sharedDirectory =
+      isAtEnd ? nil : FileID(generation: Generation(try reader.integer()), inode: InodeNumber(try reader.integer()))
     try reader.requireAtEnd()
   }
 
@@ -76,6 +85,7 @@ struct OpeningProof: Hashable, Sendable {
     self.lastKnownPath = file.path
     self.issued = issued
     self.key = key
+    self.sharedDirectory = file.use.sharedDirectory
   }
 }
 

@@ -36,12 +36,12 @@ extension ContentChange {
   ///
   /// - Throws: when the caller may not set them. The caller must already have write permission.
   func permittedAttributes(
-    of record: InodeRecord, _ filesystem: Filesystem, _ request: OperationContext
+    of record: InodeRecord, _ access: PathAccess, _ filesystem: Filesystem, _ request: OperationContext
   ) async throws(FilesystemError) -> AttributeChange? {
     guard var change = self.requestedAttributes else { return nil }
     let clearsSetID = change.clearsSetID
     change.clearsSetID = false
-    try await filesystem.requireMaySetAttributes(change, of: record, .open, mayWrite: true, request)
+    try await filesystem.requireMaySetAttributes(change, of: record, access, mayWrite: true, request)
     let part = record.attributes.part
     let mode = change.mode ?? part.rules.mode
     if clearsSetID, mode != mode.withoutEffectiveSetID || !part.extendedAttributes.isEmpty {
@@ -50,7 +50,7 @@ extension ContentChange {
       cleared.mode = change.mode?.withoutEffectiveSetID
       // If the caller may not set the mode, the set-user-ID and set-group-ID bits stay.
       do throws(FilesystemError) {
-        try await filesystem.requireMaySetAttributes(cleared, of: record, .open, mayWrite: true, request)
+        try await filesystem.requireMaySetAttributes(cleared, of: record, access, mayWrite: true, request)
         change = cleared
       } catch {
         guard case .permissionDenied = error else { throw error }

@@ -144,13 +144,14 @@ package struct Uploads: Sendable {
     _ path: some FileReferenceConvertible, mode: Mode, unix: UnixAttributes? = nil, takesName: Bool,
     _ request: OperationContext,
     _ prepare: (FileID) async throws(FilesystemError) -> Void
-  ) async throws(FilesystemError) -> (info: FileInfo, state: InodeState) {
+  ) async throws(FilesystemError) -> (info: FileInfo, state: InodeState, sharedDirectory: DirectoryInShare?) {
     var upload = try await self.beginUpload(
       path, mode: mode, unix: unix, mustBeNew: true, takesName: takesName, request)
     do throws(FilesystemError) {
       try await prepare(upload.fileID)
       let info = try await upload.finish(modified: nil)
-      return (info, self.core.inodes.state(upload.fileID, type: .file, key: upload.key))
+      let state: InodeState = self.core.inodes.state(upload.fileID, type: .file, key: upload.key)
+      return (info, state, DirectoryInShare(upload.parent.fileID, upload.access))
     } catch {
       await upload.abandon()
       throw error

@@ -75,7 +75,7 @@ struct CachedDataChange: Hashable, Sendable {
     let (former, present) = (old.attributes.part, new?.attributes.part)
     if changesLinks {
       changes.append(Self(subject: Subject(.path, of: inode), mover: holder))
-    } else if former.rules != present?.rules || former.readcaps != present?.readcaps
+    } else if former.rules != present?.rules || former.readcaps != present?.readcaps || former.share != present?.share
       || former.isCutOff != present?.isCutOff || former.servedByGeneration != present?.servedByGeneration
     {
       changes.append(Self(subject: Subject(.access, of: inode)))

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// A directory at or below a shared folder, with a caller's access to the files in it.
+struct DirectoryInShare: Sendable {
+  let fileID: FileID
+  let access: PathAccess
+
+  /// Nil outside shared folders.
+  init?(_ fileID: FileID?, _ access: PathAccess) {
+    guard let fileID, access.share != nil else { return nil }
+    self.fileID = fileID
+    self.access = access
+  }
+}
+
+/// A caller's lasting use of a file: an opening, or a long read.
+struct FileUse: Sendable {
+  let fileID: FileID
+  let caller: CallerIdentity
+  /// The path where the file was last found.
+  let path: TreePath
+  /// The directory where the file was last found, if it was in a share.
+  let sharedDirectory: FileID?
+}
+
+/// Finds the present permissions for files in use that are in a share, or have just left one. Such files do not keep
+/// the permissions from when they were opened.
+///
+/// A review follows the parents in the records, so renames do not matter. It caches directories: use each value for one
+/// round of checks.
+struct ShareReview: Sendable {
+  struct Verdict: Sendable {
+    /// The caller's permissions by all names of the file, limited to reading and writing.
+    var permitted: Permission = []
+    /// Nil if the file is no longer in a share.
+    var directory: DirectoryInShare?
+  }
+
+  private let core: Filesystem
+  private var directories: [FileID: InodeRecord] = [:]
+
+  init(_ core: Filesystem) { self.core = core }
+
+  /// - Parameter lastInfo: describes the file if it was deleted.
+  /// - Returns: nil if no share concerns the file.
+  /// - Throws: `notFound` if the file was deleted, or its directories changed during the review.
+  mutating func verdict(on use: FileUse, lastInfo: FileInfo? = nil) async throws(FilesystemError) -> Verdict? {
+    let record: InodeRecord? = try await self.record(use.fileID)
+    guard let file = record.map({ FileInfo($0) }) ?? lastInfo else { throw .notFound }
+    var parents: [FileID] = record?.links.part.parents ?? []
+    if parents.isEmpty { parents = [try await self.formerDirectory(of: use)] }
+    var verdict = Verdict()
+    for parent in parents {
+      guard let way = try await self.way(to: parent) else { continue }
+      var (access, hasKey): (PathAccess, Bool) = (.open, false)
+      for directory in way {
+        hasKey = hasKey && !directory.isCutOff || access.holdsKey(of: directory, use.caller)
+        access = access.entering(directory, for: use.caller)
+      }
+      if hasKey || access.holdsKey(of: file, use.caller) { verdict.permitted.insert(.read) }
+      for wanted in [Permission.read, .write] where access.permits(wanted, by: file, for: use.caller) {
+        verdict.permitted.insert(wanted)
+      }
+      if verdict.directory?.access.isShareWriter(of: file, use.caller) != true {
+        verdict.directory = DirectoryInShare(parent, access) ?? verdict.directory
+      }
+    }
+    return verdict.directory == nil && use.sharedDirectory == nil ? nil : verdict
+  }
+
+  /// The directory that decides about a file without a name: its last one, or the nearest one above that still exists.
+  private mutating func formerDirectory(of use: FileUse) async throws(FilesystemError) -> FileID {
+    if let last = use.sharedDirectory, try await self.directory(last) != nil { return last }
+    var directory: InodeState = self.core.homeDirectory
+    for name in use.path.components.dropFirst(self.core.home.path.depth).dropLast() {
+      guard directory.key != nil, let entry = try await self.core.recordAndEntry(for: name, in: directory)?.entry,
+        entry.type == .directory
+      else { break }
+      directory = try await self.core.state(of: entry)
+    }
+    return directory.fileID
+  }
+
+  /// The directories from the root down to this one; nil if they lie outside the home, and are closed to this process.
+  private mutating func way(to directory: FileID) async throws(FilesystemError) -> [AttributesPart]? {
+    var way: [AttributesPart] = []
+    var next: FileID = directory
+    while way.count <= TreePath.byteCountMax / 2 {
+      let found: InodeRecord?
+      do throws(FilesystemError) { found = try await self.directory(next) } catch {
+        guard case .permissionDenied = error else { throw error }
+        return nil
+      }
+      guard let record = found else { break }
+      way.append(record.attributes.part)
+      if next == .rootDirectory { return way.reversed() }
+      if next == self.core.home.fileID {
+        // This refreshes the copies of the records above.
+        _ = try await self.core.accessAboveHome(for: .anonymous)
+        return self.core.ancestors.ancestorRecords.map { (way + $0.map(\.attributes.part)).reversed() }
+      }
+      guard let parent = record.links.part.parents.first ?? record.links.part.pending?.directory else { break }
+      next = parent
+    }
+    // Directories can be nested deeper than any path reaches. Such a name gives no permission.
+    guard way.count > TreePath.byteCountMax / 2 else { throw .notFound }
+    return nil
+  }
+
+  private mutating func directory(_ id: FileID) async throws(FilesystemError) -> InodeRecord? {
+    if let known = self.directories[id] { return known }
+    let record: InodeRecord? =
+      self.core.isHomeStoredElsewhere(id)
+      ? try await self.core.newestVersionOrStaleHome(self.core.homeDirectory)?.known.record : try await self.record(id)
+    self.directories[id] = record
+    return record
+  }
+
+  /// A member's own copy is new enough, because the member was up to date when it permitted the use.
+  private func record(_ id: FileID) async throws(FilesystemError) -> InodeRecord? {
+    if let member = self.core.member, member.generation == id.generation {
+      do { return try await member.possiblyStaleRecord(id) } catch {
+        throw FilesystemError(error, sectorSize: member.sectorSize)
+      }
+    }
+    guard let record = try await self.core.newestRecord(id) else { return nil }
+    let volume: any Volume = try await self.core.volumes.volume(of: id)
+    do { try await volume.verify(record) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    return record
+  }
+}
+
+extension ShareReview {
+  /// The most reviews at the same time. A gateway needs a call for each record.
+  private static let concurrencyMax: Int = 32
+  private static let filesPerReviewMin: Int = 16
+
+  /// Takes permissions away from open files. A file that cannot be checked now keeps them until the next call.
+  static func restrict(_ files: [OpenFile], in core: Filesystem) async {
+    let count: Int = max(Self.filesPerReviewMin, files.count / Self.concurrencyMax + 1)
+    await withDiscardingTaskGroup { group in
+      for start in stride(from: 0, to: files.count, by: count) {
+        group.addTask {
+          var review = ShareReview(core)
+          for file in files[start...].prefix(count) {
+            if let verdict = try? await review.verdict(on: file.use) { file.restrict(to: verdict) }
+          }
+        }
+      }
+    }
+  }
+}
