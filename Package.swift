@@ -33,6 +33,7 @@ extension Target.Dependency {
   static let configuration = product(name: "Configuration", package: "swift-configuration")
   static let coreMetrics = product(name: "CoreMetrics", package: "swift-metrics")
   static let crypto = product(name: "Crypto", package: "swift-crypto")
+  static let cryptoExtras = product(name: "CryptoExtras", package: "swift-crypto")
   static let deque = product(name: "DequeModule", package: "swift-collections")
   static let grdb = product(name: "GRDB", package: "GRDB.swift")
   static let sqlite = product(name: "GRDBSQLite", package: "GRDB.swift")
@@ -141,7 +142,7 @@ package.targets += folder(
       "BlocktreeClient",
       [
         "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Support", "Traces", "Transport", "Trust", .crypto,
-        .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+        .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 

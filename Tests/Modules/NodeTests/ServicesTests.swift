@@ -92,7 +92,7 @@ struct ServicesTests {
         answers[0].listServicesResponse.service.map(\.name) == [
           "blocktree.v1.DiscoveryService", "blocktree.v1.ExposureService", "blocktree.v1.FilesystemService",
           "blocktree.v1.InvitationService", "blocktree.v1.LinkService", "blocktree.v1.RelayService",
-          "blocktree.v1.SectorService", "grpc.health.v1.Health",
+          "blocktree.v1.SectorService", "blocktree.v1.WebLinkService", "grpc.health.v1.Health",
           "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
         ])
       let files = try answers[1].fileDescriptorResponse.fileDescriptorProto.map {

@@ -25,6 +25,7 @@ extension OtherLanguageTests {
           blocktree.v1.LinkService
           blocktree.v1.RelayService
           blocktree.v1.SectorService
+          blocktree.v1.WebLinkService
           grpc.health.v1.Health
           grpc.reflection.v1.ServerReflection
           grpc.reflection.v1alpha.ServerReflection

@@ -18,7 +18,8 @@ package struct StoredTasks: Sendable {
       throw .tooLarge("value", limit: Self.taskByteCountMax, found: value.count)
     }
     try await self.log.requireLeadingTerm()
-    try await self.log.write([Change.Fact(key: Self.taskFactPrefix + id, value: value)], in: nil)
+    let key: String = id.hasPrefix(Self.webLinkPrefix) ? id : Self.taskFactPrefix + id
+    try await self.log.write([Change.Fact(key: key, value: value)], in: nil)
   }
 
   /// The unfinished tasks by id, according to the entries that this member has applied.
@@ -29,6 +30,13 @@ package struct StoredTasks: Sendable {
     return tasks
   }
 
+  /// The sealed links for outsiders whose ids begin with a prefix.
+  package func webLinks(withPrefix prefix: String) throws(SectorError) -> [[UInt8]] {
+    Array(try self.log.facts(prefix: Self.webLinkPrefix + prefix).values)
+  }
+
+  /// Marks the id of a link for outsiders. Links are set like tasks, so that every member can send them to the leader.
+  package static let webLinkPrefix: String = "web-link."
   private static let taskFactPrefix = "task."
   /// The most bytes of a stored task. Even the largest task, which contains two paths, needs less.
   private static let taskByteCountMax = 16 << 10

@@ -28,6 +28,8 @@ package struct ExtendedAttributes: Hashable, Sendable {
   var versions: VersionList?
   /// A directory's request keys of earlier epochs, the newest first. They also get only the remaining room.
   var requestKeys: [RequestKey] = []
+  /// For the root directory: the key of ``WebLinkStore``; empty before the first link.
+  var webLinkKey: [UInt8] = []
 
   package init() {}
 
@@ -80,6 +82,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
     guard let message = try? Blocktree_V1_ExtendedAttributes(serializedBytes: bytes) else { throw .malformed }
     if message.hasVersions { self.versions = VersionList(bytes: Array(message.versions)) }
     self.requestKeys = message.requestKeys.compactMap { RequestKey(bytes: Array($0)) }
+    self.webLinkKey = Array(message.webLinkKey)
     for attribute in message.attributes {
       if attribute.name == Self.unixName {
         guard let message = try? Blocktree_V1_UnixAttributes(serializedBytes: attribute.value) else { throw .malformed }
@@ -105,6 +108,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
     }
     if let unix = self.unix { message.attributes.append(try Self.makeAttributeMessage(Self.unixName, unix.message)) }
     message.attributes += self.messages
+    message.webLinkKey = Data(self.webLinkKey)
     var bytes = try Self.serialize(message)
     let room = RecordLimits.extendedAttributesByteCountMax - Self.sealOverheadByteCount - bytes.count
     guard room >= 0 else { throw .limitReached("extended attributes") }
