@@ -19,7 +19,7 @@ package struct DeviceClaim: Hashable, Sendable {
   package let isLogin: Bool
   private let personKeyID: Digest32
   /// The serial of the person's credential when the device was added.
-  package let personSerial: UInt64
+  private let personSerial: UInt64
 
   package var name: String { String(decoding: self.path.bytes.dropFirst(self.person.bytes.count + 1), as: UTF8.self) }
 
@@ -34,8 +34,11 @@ package struct DeviceClaim: Hashable, Sendable {
   }
 
   /// Whether the device was issued for the person with these claims.
-  package func belongs(to person: CredentialClaims) -> Bool {
+  ///
+  /// - Parameter formerSerial: the serial of the last credential that was removed from the person's path, if any.
+  package func belongs(to person: CredentialClaims, formerSerial: UInt64?) -> Bool {
     person.domainPath.path == self.person && person.keyID == self.personKeyID && person.serial >= self.personSerial
+      && formerSerial.map { $0 < self.personSerial } ?? true
   }
 
   // MARK: Names
@@ -83,6 +86,12 @@ package struct DeviceClaim: Hashable, Sendable {
     self.isLogin = try reader.flag()
     try reader.requireAtEnd()
   }
+}
+
+extension VerifiedCredential {
+  /// Whether the certificate has the role that its credential file in the tree has: person, device or login. An
+  /// authority alone, without permission to change that file, must not be able to give a key another role.
+  package func actsAs(_ stored: DeviceClaim?) -> Bool { self.device?.isLogin == stored?.isLogin }
 }
 
 extension CredentialFile {

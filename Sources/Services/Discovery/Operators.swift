@@ -39,7 +39,7 @@ package final class Operators: Sendable {
   package func isHomeOrRootOwner(_ credential: VerifiedCredential) async throws(FilesystemError) -> Bool {
     let owners = try await self.findOwners()
     self.lastKnownOwners.withLock { $0 = owners }
-    return credential.path == owners.homeOwner || credential.path == owners.rootOwner
+    return credential.operatorPath == owners.homeOwner || credential.operatorPath == owners.rootOwner
   }
 
   /// The owner of the root directory some seconds ago; nil when it was never known. Answers from memory.

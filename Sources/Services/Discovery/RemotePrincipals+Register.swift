@@ -7,7 +7,8 @@ extension RemotePrincipals: RemotePrincipalRecorder {
   package func recordPrincipal(_ file: VerifiedCredentialFile, for lifetime: Duration) {
     self.confirm(
       RemotePrincipal(
-        path: file.credential.path, keyID: file.credential.keyID, kind: file.credential.kind, services: file.services),
+        path: file.credential.path, keyID: file.credential.keyID, kind: file.credential.kind, services: file.services,
+        device: file.credential.device),
       for: lifetime)
   }
 

@@ -77,7 +77,7 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   }
 
   private func senderWithOrigin(_ caller: VerifiedCredential, _ origin: MessageOrigin?) -> MessageSenderIdentity {
-    let sender = MessageSenderIdentity(caller.path, origin, mayUseReserve: self.permissions.mayUseReserve(caller))
+    let sender = MessageSenderIdentity(caller.actingPath, origin, mayUseReserve: self.permissions.mayUseReserve(caller))
     // If this call is traced, its span becomes the parent of the program's spans, unless the caller names another
     // trace.
     guard let span = RecordedSpan.current else { return sender }
@@ -205,7 +205,7 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
       batchCountMax: registration.takesBatches ? MessageLimits.programMessagesPerResponseMax : 1)
     defer { outbox.close() }
     try await self.hub.withAttachedProgram(
-      services, of: caller.path, mayUseReserve: self.permissions.mayUseReserve(caller), concurrency: concurrency,
+      services, of: caller.actingPath, mayUseReserve: self.permissions.mayUseReserve(caller), concurrency: concurrency,
       confirms: registration.confirms,
       hand: { message, call in
         let waiting = SerializedMessage(message, call: call)

@@ -118,7 +118,8 @@ final class MessageSession: OperationReceiver {
       guard let place = self.destinations[message.address] else { throw MessageError.invalid(field: "address") }
       return place
     }
-    let caller = MessageSenderIdentity(self.caller.path, mayUseReserve: self.permissions.mayUseReserve(self.caller))
+    let caller = MessageSenderIdentity(
+      self.caller.actingPath, mayUseReserve: self.permissions.mayUseReserve(self.caller))
     for (message, place) in zip(request.messages, places) {
       do throws(MessageError) {
         let payload = try MessagePayload(message.payload)

@@ -50,6 +50,7 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case contended
   /// A credential that does not verify, or that its issuer was not allowed to issue. Contains the reason.
   case badCredential(String)
+  case deviceRefused(DeviceRefusal)
   /// A credential that is not newer than the present one at its path. Contains the serial of that one.
   case credentialNotNewer(than: UInt64)
   /// A removed principal had this path until `removed`, in nanoseconds since 1970 UTC.
@@ -192,6 +193,8 @@ extension FilesystemError: StatusConvertible {
       .init(
         .aborted, "The file changes too fast; repeat the call.", reason: "BUSY", ["retry_delay_ms": "20"],
         retryAfter: .milliseconds(20))
+    case .deviceRefused(let refusal):
+      .init(.invalidArgument, refusal.sentence, reason: "INVALID_REQUEST", ["detail": refusal.rawValue])
     case .badCredential(let why):
       .init(.invalidArgument, "The credential is refused: \(why).", reason: "BAD_SIGNATURE", ["detail": why])
     case .credentialNotNewer(let present):

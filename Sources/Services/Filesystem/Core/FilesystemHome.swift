@@ -71,9 +71,9 @@ extension Filesystem {
 package struct RemoteLookups: Sendable {
   /// The processes of the parent cluster, which serve all paths outside the home; nil when none is known.
   package var parent: @Sendable () -> Redirection?
-  /// The key-agreement key in the credential file of a principal that another cluster stores; nil when the file does
-  /// not exist or no process that stores it can be reached.
-  package var agreementKey: @Sendable (TreePath) async -> AgreementPublicKey?
+  /// The credential file of a principal that another cluster stores; nil when the file does not exist or no
+  /// process that stores it can be reached.
+  package var credential: @Sendable (TreePath) async -> CredentialFile?
   /// For gateways: the processes with services whose credentials lie directly in a directory of this process's cluster,
   /// or in the home; empty when no process that stores them can be reached.
   package var processes: @Sendable (TreePath) async -> [KnownProcess]
@@ -82,12 +82,12 @@ package struct RemoteLookups: Sendable {
 
   package init(
     parent: @escaping @Sendable () -> Redirection? = { nil },
-    agreementKey: @escaping @Sendable (TreePath) async -> AgreementPublicKey? = { _ in nil },
+    credential: @escaping @Sendable (TreePath) async -> CredentialFile? = { _ in nil },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
   ) {
     self.parent = parent
-    self.agreementKey = agreementKey
+    self.credential = credential
     self.processes = processes
     self.confirms = confirms
   }

@@ -55,6 +55,8 @@ package struct CredentialFiles: Sendable {
       }
     }
     if verified.services.contains(.sector) { await InheritedTrashRules(filesystem: self.core).update(directory) }
+    // If this fails, the task that replaces the person's keys does it later.
+    if !mustBeNew { try? await DeviceCredentials(keys: self.keys).removeOrphans(of: verified.credential.path) }
     return joinData
   }
 
@@ -91,6 +93,7 @@ package struct CredentialFiles: Sendable {
       try edit.requirePermission([.write, .execute], in: parent, place.access)
       let present = try await edit.entry(name, in: parent)
       guard present == nil || !mustBeNew else { throw .alreadyExists }
+      try await DeviceCredentials(keys: self.keys).requireAddable(verified, over: present, in: parent, &edit)
       let about: FileID
       var unrecorded: FormerCredential?
       do throws(SectorError) {
@@ -99,7 +102,7 @@ package struct CredentialFiles: Sendable {
         throw .sector(error)
       }
       if refusesFormerPath, let former = unrecorded ?? member.credentials.formerPerson(at: path), former.kind == .user,
-        former.keyID != verified.credential.keyID, verified.credential.kind == .user
+        former.keyID != verified.credential.keyID, verified.credential.kind == .user, verified.credential.device == nil
       {
         throw .formerPrincipal(removed: former.removedAtNanoseconds)
       }

@@ -19,14 +19,15 @@ package struct Grants: Sendable {
     _ path: TreePath, to subject: AccessEntry.Subject, _ permission: Permission, withKey: Bool,
     _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
-    let writer = try request.writingPrincipal()
+    _ = try request.writingPrincipal()
     _ = try await self.core.requireMember()
+    if withKey, request.caller.isLogin { throw .permissionDenied }
     guard !permission.isEmpty else { throw .invalid(field: "permission") }
     var recipient: (path: TreePath, key: AgreementPublicKey)?
     if withKey {
       guard case .principal(let principal) = subject else { throw .invalid(field: "with_key") }
       guard permission.contains(.read) else { throw .invalid(field: "permission") }
-      guard let key = await self.core.agreementKey(of: principal) else { throw .notFound }
+      guard let key = await self.core.credential(of: principal)?.claims.agreementKey else { throw .notFound }
       recipient = (principal, key)
     }
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
@@ -37,8 +38,11 @@ package struct Grants: Sendable {
       try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
       guard state.type != .credential else { throw .wrongType }
       // A directory's key also opens other owners' files below, so only the owner of the root directory may share it.
-      if withKey, state.type == .directory, try await !self.core.ownsRootDirectory(writer) { throw .permissionDenied }
+      if withKey, state.type == .directory, try await !self.core.ownsRootDirectory(request.caller) {
+        throw .permissionDenied
+      }
       if let info = try await self.resultOfEarlierAttempt(request, state.fileID) { return info }
+      try await DeviceCredentials(keys: self.keys).requireGrantable(permission, to: subject, withKey: withKey)
       var readcap: Readcap?
       if let recipient {
         let key = try await self.requireKey(state, known.record, at: place, path)
@@ -53,8 +57,8 @@ package struct Grants: Sendable {
     }
   }
 
-  /// Removes a principal or group from a file's access list. If the principal has the file's key, also removes its
-  /// readcaps and replaces the key.
+  /// Removes a principal or group from a file's access list. If the principal or its devices have the file's key, also
+  /// removes their readcaps and replaces the key.
   ///
   /// - Returns: the file and, if the principal had the key, the task that replaces all keys below.
   package func revoke(
@@ -70,6 +74,8 @@ package struct Grants: Sendable {
       else { return nil }
       try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
       guard state.type != .credential else { throw .wrongType }
+      let holders: Set<TreePath> = await DeviceCredentials(keys: self.keys).keyHolders(of: known.record, for: subject)
+      if request.caller.isLogin, !holders.isEmpty { throw .permissionDenied }
       if case .principal(let principal) = subject, state.type == .file {
         try await self.versions.revokeKeys(of: known.record, at: place, from: principal, writer)
       }
@@ -81,15 +87,13 @@ package struct Grants: Sendable {
         else { return (info, nil) }
         return (info, try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
       }
-      if case .principal(let principal) = subject,
-        known.record.attributes.part.readcaps.contains(where: { $0.principal == principal })
-      {
-        try self.requireOtherKeyHolders(than: principal, known.record)
+      if !holders.isEmpty {
+        try self.requireOtherKeyHolders(than: holders, known.record)
         _ = try await self.requireKey(state, known.record, at: place, path)
         let (info, task) = try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .revocationBy(writer)) {
           () throws(FilesystemError) in
           try await self.keys.rotateKey(of: state.fileID, at: path, request) {
-            $0.principal != principal
+            !holders.contains($0.principal)
           } changing: {
             edit, record throws(FilesystemError) in
             // A file that has replaced this one meanwhile has taken over its readcaps.
@@ -97,6 +101,9 @@ package struct Grants: Sendable {
               throw .keyOutdated(record.fileID)
             }
             try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
+            for holder in holders where subject != .principal(holder) {
+              try await edit.replaceAccessEntry(of: record.fileID, for: .principal(holder), [])
+            }
           }
         }
         return (info, task)
@@ -167,7 +174,7 @@ package struct Grants: Sendable {
       }
     }
     if isCutOff {
-      try self.requireOtherKeyHolders(than: nil, known.record)
+      try self.requireOtherKeyHolders(than: [], known.record)
       return try await change()
     }
     guard state.key != nil else { throw .noKey(state.fileID) }
@@ -196,12 +203,13 @@ package struct Grants: Sendable {
   /// Throws if a cut-off directory would have no readcap left that can get the next key, because its data would be
   /// lost.
   ///
-  /// - Parameter principal: the principal that loses its readcaps; nil if the directory is about to be cut off.
-  private func requireOtherKeyHolders(than principal: TreePath?, _ record: InodeRecord) throws(FilesystemError) {
+  /// - Parameter losers: the principals that lose their readcaps; empty if the directory is about to be cut off.
+  private func requireOtherKeyHolders(than losers: Set<TreePath>, _ record: InodeRecord) throws(FilesystemError) {
     let attributes = record.attributes.part
-    guard attributes.isCutOff || principal == nil else { return }
-    guard attributes.readcaps.contains(where: { $0.principal != principal && !$0.recipientPublicKey.isEmpty }) else {
-      throw .invalid(field: principal == nil ? "is_cut_off" : "principal")
+    guard attributes.isCutOff || losers.isEmpty else { return }
+    guard attributes.readcaps.contains(where: { !losers.contains($0.principal) && !$0.recipientPublicKey.isEmpty })
+    else {
+      throw .invalid(field: losers.isEmpty ? "is_cut_off" : "principal")
     }
   }
 

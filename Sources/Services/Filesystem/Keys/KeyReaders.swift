@@ -42,7 +42,7 @@ extension Edit {
       }
     }
     guard !readers.isEmpty else { return }
-    let ownsDomain = try await self.filesystem.ownsRootDirectory(caller)
+    let ownsDomain = try await self.filesystem.ownsRootDirectory(self.caller)
     let ownsFile = attributes.type != .directory && attributes.rules.owner == caller
     if ownsDomain || ownsFile {
       // A process that serves the new directory needs the key, and the caller knows that.

@@ -40,6 +40,9 @@ extension KeyRotation {
       if !run.keysOnly { progress.set(step: "sealing anew") }
       try await run.resealTree(at: task.file)
       if run.skippedNoChangingFile {
+        if let holder = task.revokedPrincipal {
+          try await DeviceCredentials(keys: self).removeOrphans(of: holder.principal)
+        }
         try run.throwIfUnreachable()
         return [withdrawn, run.problem].filter { !$0.isEmpty }.joined(separator: "; ")
       }

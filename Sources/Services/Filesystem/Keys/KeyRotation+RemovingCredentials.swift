@@ -90,9 +90,14 @@ extension KeyRotation {
   /// processes can read it.
   func credentialFile(at path: TreePath) async throws(FilesystemError) -> CredentialFile? {
     if let entry = self.core.member?.credentials.entry(path) { return entry.credential }
-    let place: ResolvedPath
+    guard let place = try await self.resolvedCredentialPath(path) else { return nil }
+    return try await self.credentialFile(at: place)
+  }
+
+  /// Resolves the path of a credential; nil when its directory does not exist or only other processes can read it.
+  func resolvedCredentialPath(_ path: TreePath) async throws(FilesystemError) -> ResolvedPath? {
     do throws(FilesystemError) {
-      place = try await self.core.resolvedPath(
+      return try await self.core.resolvedPath(
         of: path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true,
         needsMember: true
       )
@@ -102,7 +107,6 @@ extension KeyRotation {
       default: throw error
       }
     }
-    return try await self.credentialFile(at: place)
   }
 
   /// Whether a path leads to the credential file of a process.

@@ -46,6 +46,7 @@ package struct Removals: Sendable {
         }
         throw .notFound
       }
+      if found.state.type == .credential, request.caller.isLogin { throw .permissionDenied }
       if keysOnly, try await !self.keys.isProcess(place) { throw .invalid(field: "keys_only") }
       let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
       let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)
@@ -62,6 +63,7 @@ package struct Removals: Sendable {
         guard let entry = try await edit.entry(name, in: parent) else { throw .notFound }
         // Another file has this name now. Resolve the path again, because that file may have to go to the trash.
         if keeping != .nothing, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
+        if entry.type == .credential, found.state.type != .credential { throw .keyOutdated(entry.fileID) }
         try await edit.requireUnchanged(entry, if: kind)
         if try await edit.removeDanglingEntry(entry, from: parent) { return nil }
         try await edit.checkSticky(entry.fileID, in: parent, place.access)
@@ -76,6 +78,8 @@ package struct Removals: Sendable {
             () throws(FilesystemError) in
             _ = try await self.core.commitDirectoryChange(parent, removal)
           }
+          // If this fails, the task that replaces the person's keys does it later.
+          try? await DeviceCredentials(keys: self.keys).removeOrphans(of: place.path)
           return nil
         }
         let record = try await displacement.run { () throws(FilesystemError) in
@@ -144,7 +148,7 @@ extension Edit {
     // The owner of the missing file is unknown, so only the owner of a sticky directory or of the root may remove it.
     let rules = try self.originalRecord(of: parent).attributes.part.rules
     if rules.mode.isSticky, let path = self.caller.path, rules.owner != path {
-      guard try await self.filesystem.ownsRootDirectory(path) else { throw .permissionDenied }
+      guard try await self.filesystem.ownsRootDirectory(self.caller) else { throw .permissionDenied }
     }
     try await self.removeEntry(entry.name, in: parent)
     return true

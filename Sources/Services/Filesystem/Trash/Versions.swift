@@ -68,7 +68,6 @@ struct Versions: Sendable {
   func revokeKeys(
     of file: InodeRecord, at place: ResolvedPath, from principal: TreePath, _ writer: TreePath
   ) async throws(FilesystemError) {
-    let holder = TaskRecord.RevokedPrincipal(principal: principal, keyID: nil, successor: nil)
     for parent in Set(file.links.part.parents).sorted() {
       let isAtPlace = parent == place.parentWithinHome?.fileID
       guard let directory = isAtPlace ? place.parentWithinHome : try await self.filesystem.directory(at: parent),
@@ -76,13 +75,17 @@ struct Versions: Sendable {
       else { continue }
       for version in try await self.possibleVersions(of: file, in: directory) {
         guard let record = try await self.filesystem.newestRecord(version.fileID), version.fileID != file.fileID,
-          record.attributes.part.readcaps.contains(where: { $0.principal == principal }),
+          !record.attributes.part.readcaps.isEmpty,
           let path = try await self.filesystem.currentPathBelowHome(of: version.fileID, in: parent)
         else { continue }
-        _ = try await self.keys.withRekeyTask(for: version.fileID, at: path, .revocationBy(writer)) {
-          () throws(FilesystemError) in
-          try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
-            try await self.keys.revokeReadcaps(holder, from: version.fileID)
+        for name in await DeviceCredentials(keys: self.keys).keyHolders(of: record, for: .principal(principal)).sorted()
+        {
+          let holder = TaskRecord.RevokedPrincipal(principal: name, keyID: nil, successor: nil)
+          _ = try await self.keys.withRekeyTask(for: version.fileID, at: path, .revocationBy(writer)) {
+            () throws(FilesystemError) in
+            try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
+              try await self.keys.revokeReadcaps(holder, from: version.fileID)
+            }
           }
         }
       }

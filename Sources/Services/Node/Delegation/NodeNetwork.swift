@@ -123,13 +123,12 @@ final class KnownProcesses: Sendable {
     return await self.queryProcesses?(directory, service) ?? []
   }
 
-  /// The key-agreement key in a credential file that another cluster stores; nil when the file does not exist or
-  /// verify, or no process answers.
-  func agreementKey(of path: TreePath, _ verifier: ChainVerifier) async -> AgreementPublicKey? {
+  /// A credential file that another cluster stores; nil when it does not exist or verify, or no process answers.
+  func verifiedCredentialFile(of path: TreePath, _ verifier: ChainVerifier) async -> CredentialFile? {
     guard let bytes = await self.fetchCredentialFile?(path), let file = try? CredentialFile(bytes: bytes),
       let verified = try? file.verifyAsOfIssue(with: verifier), verified.credential.path == path
     else { return nil }
-    return verified.agreementKey
+    return file
   }
 
   /// Replaces the known processes in a directory by those that another process has named. Ignores a new directory

@@ -83,7 +83,7 @@ extension Node {
       pool: context.pool, home: key, volumes: network.volumes,
       neighbours: RemoteLookups(
         parent: { parent.flatMap { known.redirection(to: $0) } },
-        agreementKey: { await known.agreementKey(of: $0, verifier) },
+        credential: { await known.verifiedCredentialFile(of: $0, verifier) },
         processes: { await known.queryProcesses?($0, nil) ?? [] },
         confirms: { cluster.confirms($0) }), now: WallClock.nanoseconds)
     // If the parent cluster also stores the home's contents, copies are useless without it.

@@ -15,7 +15,8 @@ extension MessageRelayServiceHandler.MessagePermissions {
     marks: @escaping @Sendable (TreePath) -> [Trust.Service]?
   ) {
     self.init(
-      confirms: { principals.confirms($0) },
+      // Calls of exposed servers with a known route do not pass `LoginPolicy`.
+      confirms: { !$0.isLogin && principals.confirms($0) },
       mayHost: { credential, service in
         let (path, isNextToProcess) = (credential.path, credential.path.parent == home)
         let named = isNextToProcess ? marks(path) : nil
@@ -26,6 +27,6 @@ extension MessageRelayServiceHandler.MessagePermissions {
           throw FilesystemError.parentUnreachable
         }
         return false
-      }, mayUseReserve: { operators.domainOwner == $0.path })
+      }, mayUseReserve: { operators.domainOwner == $0.actingPath })
   }
 }

@@ -33,7 +33,9 @@ final class ConnectionPriorities: Sendable {
   func priority(of credential: VerifiedCredential) -> ConnectionPriority {
     switch credential.kind {
     case .process: self.isMember(credential) ? .administrative : .forwarding
-    case .user: self.homeAndRootOwners.withLock { $0.contains(credential.path) } ? .administrative : .ordinary
+    case .user:
+      self.homeAndRootOwners.withLock { $0.contains(credential.actingPath) } && !credential.isLogin
+        ? .administrative : .ordinary
     }
   }
 

@@ -155,7 +155,7 @@ extension Node {
       volumes: network.volumes,
       neighbours: RemoteLookups(
         parent: { parent.flatMap { network.knownProcesses.redirection(to: $0) } },
-        agreementKey: { await network.knownProcesses.agreementKey(of: $0, sectors.verifier) }),
+        credential: { await network.knownProcesses.verifiedCredentialFile(of: $0, sectors.verifier) }),
       now: WallClock.nanoseconds)
     if let home = context.home {
       await self.parentCache(of: home, context).restore(to: filesystem)

@@ -106,9 +106,11 @@ extension Node {
       Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
     ]
     policy.makeRPCError = { [failures = FailureInterceptor(logger: self.logger)] in failures.report($0, $1) }
+    policy.admit = { try LoginPolicy.admit($0) }
     if let discovery = components.clients?.discovery {
       let remotePrincipals = RemotePrincipalCheck(principals: discovery.principals, lookup: discovery.lookup)
       policy.admit = { [removal = components.member?.removal] context in
+        try LoginPolicy.admit(context)
         try removal?.admit(context)
         try await remotePrincipals.admit(context)
       }

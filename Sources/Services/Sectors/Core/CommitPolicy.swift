@@ -56,7 +56,7 @@ struct CommitPolicy {
     standing: PrincipalRights, directory: FileID?
   ) {
     self.identity = committer.identity
-    self.committer = committer.path
+    self.committer = committer.actingPath
     self.committerRole = role
     self.home = home
     self.committerSectorHostDirectory = hostDirectory
@@ -299,7 +299,7 @@ struct CommitPolicy {
     }
     if self.committerRole == .filesystem { return }
     // A process may change only its own addresses.
-    guard self.committer == old.claims.domainPath.path, new.addresses != nil,
+    guard self.identity.credentialPath == old.claims.domainPath.path, new.addresses != nil,
       new == old.replacing(addresses: new.addresses)
     else { throw .permissionDenied }
   }

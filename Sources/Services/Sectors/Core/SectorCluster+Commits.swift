@@ -200,7 +200,7 @@ extension SectorCluster {
     /// The committer's directory, if it is a process with the service `sector`.
     let hostDirectory: FileID?
 
-    var path: TreePath { self.credential.path }
+    var path: TreePath { self.credential.actingPath }
   }
 
   /// State that is neither in the store nor in flight yet: earlier commits of the batch, and the new inodes of the

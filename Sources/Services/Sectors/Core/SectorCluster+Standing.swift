@@ -13,7 +13,7 @@ extension SectorCluster {
   ) async throws(SectorError) -> CommitPolicy.PrincipalRights {
     var rights = CommitPolicy.PrincipalRights()
     if self.credentials.confirms(committer.credential) {
-      rights.credential = self.credentials.entry(committer.path)?.fileID
+      rights.credential = self.credentials.entry(committer.credential.path)?.fileID
     }
     var accessCache = PathAccessCache(committer.credential.identity, in: view)
     var before = view
@@ -89,7 +89,7 @@ extension SectorCluster {
     guard let chain = try await self.chain(signer), let credential = try? self.verifier.verifyAsOfIssue(chain) else {
       return false
     }
-    return credential.kind == .user && credential.path == path
+    return credential.kind == .user && credential.actingPath == path
   }
 
   /// Whether a directory contains no names of inodes other than these.

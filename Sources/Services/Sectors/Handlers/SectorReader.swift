@@ -128,7 +128,7 @@ struct SectorReader: Sendable {
     _ request: Blocktree_V1_AllocateInodesRequest
   ) async throws(SectorError) -> Blocktree_V1_AllocateInodesResponse {
     // Filesystem services create inodes for all principals, and may use any number.
-    let principal = self.cluster.roles.isClusterWideFilesystemService(self.caller) ? nil : self.caller.path
+    let principal = self.cluster.roles.isClusterWideFilesystemService(self.caller) ? nil : self.caller.actingPath
     let first = try await self.cluster.allocateInodes(request.count, for: principal)
     return .with {
       $0.first = first

@@ -68,7 +68,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       return .with { $0.session = request.session }
     }
     guard request.owner.isEmpty else { throw SectorError.invalid(field: "owner") }
-    let session = try await self.cluster.openSession(owner: caller.path)
+    let session = try await self.cluster.openSession(owner: caller.actingPath)
     return .with { $0.session = Data(session) }
   }
 
@@ -77,11 +77,12 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   ) async throws -> Blocktree_V1_FindOperationResponse {
     let caller = try self.cluster.roles.caller(context)
     let operation = try OperationID(schema: request.operation, field: "operation")
-    var owner = SessionOwner(caller.path)
+    var owner = SessionOwner(caller.actingPath)
     if !request.owner.isEmpty {
       guard let other = try? TreePath(parsing: request.owner) else { throw SectorError.invalid(field: "owner") }
       guard
-        let acted = self.cluster.roles.sessionOwner(other, actedForBy: caller) ?? (other == caller.path ? owner : nil)
+        let acted = self.cluster.roles.sessionOwner(other, actedForBy: caller)
+          ?? (other == caller.actingPath ? owner : nil)
       else { throw SectorError.permissionDenied }
       owner = acted
     }
@@ -151,7 +152,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     guard let kind = try LockKind.parse(request.kind) else { throw SectorError.invalid(field: "kind") }
     let asked = LockRequest(
       holder: holder, kind: kind, range: try LockRequest.range(offset: request.offset, length: request.length),
-      owner: caller.path)
+      owner: caller.actingPath)
     guard try await self.cluster.mayLock(file, for: caller) else { throw SectorError.permissionDenied }
     let lock = try await self.cluster.locks.conflictingLock(against: asked, on: file)
     return .with { if let lock { $0.lock = lock.message } }

@@ -42,7 +42,8 @@ extension Filesystem {
     _ change: AttributeChange, of record: InodeRecord, _ access: PathAccess, mayWrite: Bool,
     _ request: OperationContext
   ) async throws(FilesystemError) {
-    let caller = try request.writingPrincipal()
+    _ = try request.writingPrincipal()
+    try Self.refuseLogin(request.caller, managing: record)
     let file: AttributesPart = record.attributes.part
     let isOwner: Bool = access.hasOwnerRights(for: file, request.caller)
     let isPermitted =
@@ -54,10 +55,18 @@ extension Filesystem {
         isOwner || mayWrite
       }
     if isPermitted { return }
-    guard try await self.ownsRootDirectory(caller) else { throw .permissionDenied }
+    guard try await self.ownsRootDirectory(request.caller) else { throw .permissionDenied }
   }
 
-  package func ownsRootDirectory(_ caller: TreePath) async throws(FilesystemError) -> Bool {
+  /// Refuses a login the attributes of credentials and of the root directory, which control the domain.
+  private static func refuseLogin(_ caller: CallerIdentity, managing record: InodeRecord) throws(FilesystemError) {
+    let controlsDomain: Bool = record.fileID == .rootDirectory || record.attributes.part.type == .credential
+    if caller.isLogin, controlsDomain { throw .permissionDenied }
+  }
+
+  /// Whether the caller has the powers of the root directory's owner. A login never has them.
+  package func ownsRootDirectory(_ identity: CallerIdentity) async throws(FilesystemError) -> Bool {
+    guard let caller = identity.path, !identity.isLogin else { return false }
     if self.home.path.isRoot {
       // A gateway must verify records that it gets from other processes.
       if self.member == nil { return try await self.knownOwners().rootOwner == caller }
@@ -69,8 +78,8 @@ extension Filesystem {
 
   /// Requires that the caller owns a file or the root directory.
   func requireFileOrRootOwner(of path: TreePath, _ caller: CallerIdentity) async throws(FilesystemError) {
-    guard let principal = caller.path else { throw .permissionDenied }
-    if try await self.ownsRootDirectory(principal) { return }
+    guard caller != .anonymous else { throw .permissionDenied }
+    if try await self.ownsRootDirectory(caller) { return }
     let file = try await self.resolveExistingFile(path, for: caller, follow: true, needsMember: true)
     try await self.requireFileOrRootOwner(of: file.known.record, file.place.access, caller)
   }
@@ -79,9 +88,9 @@ extension Filesystem {
   func requireFileOrRootOwner(
     of record: InodeRecord, _ access: PathAccess, _ caller: CallerIdentity
   ) async throws(FilesystemError) {
-    guard let principal = caller.path else { throw .permissionDenied }
+    try Self.refuseLogin(caller, managing: record)
     if access.hasOwnerRights(for: record.attributes.part, caller) { return }
-    guard try await self.ownsRootDirectory(principal) else { throw .permissionDenied }
+    guard try await self.ownsRootDirectory(caller) else { throw .permissionDenied }
   }
 
   /// Whether a credential is in the tree with the same key.

@@ -100,7 +100,7 @@ extension Filesystem {
       if readcap.recipientPublicKey.isEmpty {
         recipient = self.member?.credentials.entry(readcap.principal)?.credential.claims.agreementKey
         // A gateway has no credential table, and must ask another process.
-        if self.member == nil { recipient = await self.agreementKey(of: readcap.principal) }
+        if self.member == nil { recipient = await self.credential(of: readcap.principal)?.claims.agreementKey }
       } else {
         recipient = try? AgreementPublicKey(x963Representation: readcap.recipientPublicKey)
       }
@@ -113,11 +113,10 @@ extension Filesystem {
     return sealed
   }
 
-  /// The key-agreement key of a principal; nil when its credential file does not exist, or no process that stores it
-  /// can be reached.
-  func agreementKey(of principal: TreePath) async -> AgreementPublicKey? {
-    if let entry = self.member?.credentials.entry(principal) { return entry.credential.claims.agreementKey }
-    return await self.remoteLookups.agreementKey(principal)
+  /// The credential file of a principal; nil when it does not exist, or no process that stores it can be reached.
+  func credential(of principal: TreePath) async -> CredentialFile? {
+    if let entry = self.member?.credentials.entry(principal) { return entry.credential }
+    return await self.remoteLookups.credential(principal)
   }
 
   func makeReadcap(

@@ -114,20 +114,22 @@ package final class CallerRoles: Sendable {
 
   /// Whether a principal owns the home or the root directory.
   func isOwner(_ credential: VerifiedCredential) async throws(SectorError) -> Bool {
+    guard let path = credential.operatorPath else { return false }
     guard self.log.generation == .root else {
-      return self.homeAndRootOwners.withLock { $0.contains(credential.path) }
+      return self.homeAndRootOwners.withLock { $0.contains(path) }
     }
-    return try await self.log.record(.rootDirectory)?.attributes.part.rules.owner == credential.path
+    return try await self.log.record(.rootDirectory)?.attributes.part.rules.owner == path
   }
 
   /// Whether a principal may scrub or back up this member. The rules are those of ``mayOperate(_:)``, but the decision
   /// uses only what this member has applied, because these operations need no other member.
   func mayMaintain(_ credential: VerifiedCredential) async throws(SectorError) -> Bool {
     if self.isMember(credential) { return true }
+    guard let path = credential.operatorPath else { return false }
     guard self.log.generation == .root else {
-      return self.homeAndRootOwners.withLock { $0.contains(credential.path) }
+      return self.homeAndRootOwners.withLock { $0.contains(path) }
     }
-    return try await self.log.possiblyStaleRecord(.rootDirectory)?.attributes.part.rules.owner == credential.path
+    return try await self.log.possiblyStaleRecord(.rootDirectory)?.attributes.part.rules.owner == path
   }
 
   /// Updates the owners of a delegated cluster's home. The parent cluster stores the home and reports them.

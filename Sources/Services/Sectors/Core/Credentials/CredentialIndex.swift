@@ -22,11 +22,13 @@ package final class CredentialIndex: Sendable {
     /// The directory that holds the credential file.
     package let directory: FileID?
     package let credential: CredentialFile
+    package let device: DeviceClaim?
 
     package init(fileID: FileID, directory: FileID?, credential: CredentialFile) {
       self.fileID = fileID
       self.directory = directory
       self.credential = credential
+      self.device = credential.device
     }
 
     package var path: TreePath { self.credential.claims.domainPath.path }
@@ -69,6 +71,11 @@ package final class CredentialIndex: Sendable {
       guard let entry = self.copies[path] ?? self.byPath[path], !self.former.contains(entry.credential.claims) else {
         return nil
       }
+      guard let device = entry.device else { return entry }
+      // A device is valid only while its person is, and does not return with a person who is added again.
+      guard let person = self.copies[device.person] ?? self.byPath[device.person], person.device == nil,
+        device.belongs(to: person.credential.claims, formerSerial: self.former[device.person]?.serial)
+      else { return nil }
       return entry
     }
 
@@ -148,7 +155,7 @@ package final class CredentialIndex: Sendable {
   /// Whether the principal's credential file is in the tree with this key.
   package func confirms(_ credential: VerifiedCredential) -> Bool {
     guard let entry = self.entry(credential.path) else { return false }
-    return entry.credential.claims.keyID == credential.keyID
+    return entry.credential.claims.keyID == credential.keyID && credential.actsAs(entry.device)
   }
 
   /// The directory of a process whose stored credential names this service; nil otherwise.

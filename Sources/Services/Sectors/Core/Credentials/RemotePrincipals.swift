@@ -14,12 +14,17 @@ package final class RemotePrincipals: Sendable {
     package let kind: VerifiedCredential.PrincipalKind
     /// The services that its credential names.
     package let services: [Service]
+    package let device: DeviceClaim?
 
-    package init(path: TreePath, keyID: Digest32, kind: VerifiedCredential.PrincipalKind, services: [Service]) {
+    package init(
+      path: TreePath, keyID: Digest32, kind: VerifiedCredential.PrincipalKind, services: [Service],
+      device: DeviceClaim? = nil
+    ) {
       self.path = path
       self.keyID = keyID
       self.kind = kind
       self.services = services
+      self.device = device
     }
 
     /// Whether it is a process that may host this service.
@@ -104,7 +109,7 @@ package final class RemotePrincipals: Sendable {
   /// The remote principal with this credential, key and kind; nil if it is not confirmed now.
   package func remotePrincipal(_ credential: VerifiedCredential) -> RemotePrincipal? {
     guard let remotePrincipal = self.remotePrincipal(at: credential.path), remotePrincipal.keyID == credential.keyID,
-      remotePrincipal.kind == credential.kind
+      remotePrincipal.kind == credential.kind, credential.actsAs(remotePrincipal.device)
     else { return nil }
     return remotePrincipal
   }
