@@ -18,6 +18,8 @@ package struct InvitationTerms: Sendable {
   package var credentialLifetime: Duration?
   /// Whether to replace an existing credential, or use the path of a removed principal.
   package var replaces: Bool
+  /// Set if a device is invited.
+  package var device: DeviceClaim?
 
   package init(
     _ kind: CredentialKind, at path: String, lifetime: Duration, credentialLifetime: Duration? = nil,
@@ -201,7 +203,7 @@ private final class HostedInvitation: Sendable {
     do {
       let package = try await self.client.issueCredential(
         self.terms.kind, at: self.path, request: request, lifetime: self.terms.credentialLifetime,
-        replaces: self.terms.replaces, refusesFormerPath: !self.terms.replaces)
+        replaces: self.terms.replaces, refusesFormerPath: !self.terms.replaces, device: self.terms.device)
       return try self.state.withLock { state in
         state.package = package
         return try state.host?.issued(package) ?? .empty

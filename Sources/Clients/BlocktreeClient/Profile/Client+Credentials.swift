@@ -4,7 +4,7 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import SwiftProtobuf
 internal import Transport
-internal import Trust
+package import Trust
 
 /// The kind of principal that a credential is for.
 public enum CredentialKind: Hashable, Sendable {
@@ -40,20 +40,31 @@ extension Client {
     _ kind: CredentialKind, at path: String, request: String, lifetime: Duration? = nil, replaces: Bool = false,
     refusesFormerPath: Bool
   ) async throws -> JoinPackage {
+    try await self.issueCredential(
+      kind, at: path, request: request, lifetime: lifetime, replaces: replaces, refusesFormerPath: refusesFormerPath,
+      device: nil)
+  }
+
+  /// Issues a credential, which is a device's if it has a claim from ``Devices/claim(named:of:isLogin:)``.
+  package func issueCredential(
+    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration?, replaces: Bool,
+    refusesFormerPath: Bool, device: DeviceClaim?
+  ) async throws -> JoinPackage {
     let path = try self.treePath(path)
     // Processes of earlier releases do not check this.
     if !replaces, try await self.exists(path) {
       throw BlocktreeError(
         code: .alreadyExists, reason: .alreadyExists, message: "The name is taken.", metadata: ["path": path])
     }
-    let file = try self.signCredential(kind, at: path, request: request, lifetime: lifetime)
+    let file = try self.signCredential(kind, at: path, request: request, lifetime: lifetime, device: device)
     do {
       return try await self.addCredential(
         file, at: path, refusesFormerPath: refusesFormerPath, mustBeNew: !replaces)
     } catch let error as BlocktreeError {
       guard let serial = error.retrySerial(after: file.claims.serial) else { throw error }
       // This machine's clock is behind, or another one was ahead. The certificate's dates do not depend on the serial.
-      let later = try self.signCredential(kind, at: path, request: request, lifetime: lifetime, serial: serial)
+      let later = try self.signCredential(
+        kind, at: path, request: request, lifetime: lifetime, serial: serial, device: device)
       return try await self.addCredential(
         later, at: path, refusesFormerPath: refusesFormerPath, mustBeNew: !replaces)
     }
@@ -116,7 +127,8 @@ extension Client {
   }
 
   private func signCredential(
-    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration?, serial: UInt64? = nil
+    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration?, serial: UInt64? = nil,
+    device: DeviceClaim? = nil
   ) throws(BlocktreeError) -> CredentialFile {
     let profile = self.core.profile
     guard let authority = profile.authority else {
@@ -149,7 +161,7 @@ extension Client {
       return try issuer.issueCredentialFile(
         kind, at: treePath, request: parsed, services: services,
         validity: issuer.validity(from: .now, lifetime: lifetime),
-        serial: serial ?? milliseconds, issuedAtMilliseconds: milliseconds)
+        serial: serial ?? milliseconds, issuedAtMilliseconds: milliseconds, device: device)
     } catch {
       if let error = error as? BlocktreeError { throw error }
       let what = "No credential can be issued for \(path) by the authority for \(issuer.path)"

@@ -42,7 +42,7 @@ extension Profile {
     do throws(TrustError) {
       let credential = try ChainVerifier(root: root).verifyAsOfIssue(chain)
       return try issuer.issueCredential(
-        credential.kind, at: credential.path, key: key, validity: issuer.validity(from: now))
+        credential.kind, at: credential.path, key: key, validity: issuer.validity(from: now), device: credential.device)
     } catch {
       throw ProfileError(path, .untrusted(error.sentence))
     }

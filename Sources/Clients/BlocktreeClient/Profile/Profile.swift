@@ -140,6 +140,12 @@ public struct Profile: Sendable {
   /// The path of the caller's credential; nil for an anonymous caller.
   public var path: String? { self.caller?.credential.path.description }
 
+  /// The path that owns the caller's files and has its permissions. Differs from ``path`` only for a device.
+  public var person: String? { self.caller?.credential.actingPath.description }
+
+  /// Whether the caller is a login of a web server.
+  package var isLogin: Bool { self.caller?.credential.isLogin ?? false }
+
   /// When the caller's credential expires; nil for an anonymous caller.
   public var expires: Timestamp? {
     self.caller.map { Timestamp(clampingSeconds: $0.credential.notAfter.timeIntervalSince1970) }

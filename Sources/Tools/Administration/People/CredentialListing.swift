@@ -28,8 +28,15 @@ package struct CredentialListing {
     package var problem: String?
     /// The time in `expires`, for the page of `btrpc web`. The JSON output does not contain it.
     var end: Timestamp?
+    /// For a device: its person, its name, and whether it is a login.
+    package var person: String?
+    package var device: String?
+    package var isLogin: Bool?
+    var file: VerifiedCredentialFile?
 
-    private enum CodingKeys: String, CodingKey { case path, services, addresses, expires, keyID, problem }
+    private enum CodingKeys: String, CodingKey {
+      case path, services, addresses, expires, keyID, problem, person, device, isLogin
+    }
   }
 
   /// The credentials below a directory, sorted by path. Leaves out subdirectories that the caller may not list.
@@ -65,7 +72,20 @@ package struct CredentialListing {
         rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
       }
     }
-    return rows
+    return Self.markingOrphans(rows)
+  }
+
+  /// Marks devices whose person was removed or has new keys. A restore can leave their files behind.
+  private static func markingOrphans(_ rows: [Row]) -> [Row] {
+    var people: [TreePath: CredentialClaims] = [:]
+    for file in rows.compactMap(\.file) { people[file.credential.path] = file.claims }
+    return rows.map { row in
+      guard let device = row.file?.credential.device else { return row }
+      if let person = people[device.person], device.belongs(to: person, formerSerial: nil) { return row }
+      var orphan: Row = row
+      orphan.problem = "its person was removed or has new keys"
+      return orphan
+    }
   }
 
   private static func problem(_ credential: VerifiedCredential, at path: RemotePath) -> String? {
@@ -87,13 +107,15 @@ package struct CredentialListing {
       do {
         let verified = try file.verifyAsOfIssue(with: self.verifier)
         guard verified.credential.kind == self.kind else { continue }
+        let device: DeviceClaim? = verified.credential.device
         let expiry = Timestamp(clampingSeconds: verified.credential.notAfter.timeIntervalSince1970)
         rows.append(
           Row(
             path: place.path.text, services: self.kind == .process ? verified.services.map(\.name) : nil,
             addresses: self.kind == .process ? verified.addresses.map(\.description) : nil,
             expires: expiry.description, keyID: verified.credential.keyID.description,
-            problem: Self.problem(verified.credential, at: place.path), end: expiry))
+            problem: Self.problem(verified.credential, at: place.path), end: expiry,
+            person: device?.person.description, device: device?.name, isLogin: device?.isLogin, file: verified))
       } catch {
         // List an invalid credential in any case, because its kind is unknown.
         rows.append(Row(path: place.path.text, problem: error.sentence))

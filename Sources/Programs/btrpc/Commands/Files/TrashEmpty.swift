@@ -37,7 +37,7 @@ struct TrashEmpty: ClientCommand {
   func run(_ client: Client) async throws {
     var array = JSONArrayWriter()
     var isAllRemoved = true
-    let search = TrashSearch(client, caller: client.profile.path)
+    let search = TrashSearch(client, caller: client.profile.person)
     try await self.forEach(self.paths) { path in
       let found = try await withErrorPath(path.text) { try await search.all(atOrBelow: path.text) }
       let directories = Set(found.files.filter { $0.entry.type == .directory }.map(\.currentPath))

@@ -31,7 +31,7 @@ struct ProcessList: ClientCommand {
 struct UserList: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List the users whose credentials are below a directory.",
+    abstract: "List the users below a directory, with their devices and logins.",
     discussion: """
       EXAMPLES:
         btrpc user list /people
@@ -55,6 +55,9 @@ extension CredentialListing {
     let cells = rows.map { row -> [String] in
       let path = Terminal.escaped(row.path)
       let expiry = row.problem.map { "! \($0)" } ?? row.expires.map { String($0.prefix(10)) } ?? ""
+      if let person = row.person {
+        return [path, expiry, "\(row.isLogin == true ? "login" : "device") of \(Terminal.escaped(person))"]
+      }
       if self.kind == .user { return [path, expiry] }
       return [path, row.services?.joined(separator: ",") ?? "", row.addresses?.joined(separator: ",") ?? "", expiry]
     }

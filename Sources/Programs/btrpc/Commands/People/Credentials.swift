@@ -40,12 +40,15 @@ struct CredentialTerms: ParsableArguments {
   var lifetime: Duration? { self.days.map { .seconds($0 * 86_400) } }
 
   /// Runs `body`, which issues a credential. Its errors are reported for this path.
-  func withIssueErrorContext<Result>(at path: RemotePath, _ body: () async throws -> Result) async throws -> Result {
+  func withIssueErrorContext<Result>(
+    at path: RemotePath, isPerson: Bool, _ body: () async throws -> Result
+  ) async throws -> Result {
     do {
       return try await body()
     } catch let error as BlocktreeError where error.reason == .alreadyExists && !self.replace {
       throw CommandFailure(
-        "\(path): the name is taken; to give the credential new keys and lock out the old ones, use --replace")
+        "\(path): the name is taken; to give the credential new keys and lock out the old ones, use --replace"
+          + (isPerson ? "; to add a further device of this person, use --device NAME" : ""))
     } catch let error as BlocktreeError {
       throw PathFailure(path: path.text, error: error, concernsNewPath: true)
     }
@@ -92,12 +95,13 @@ struct IssueOptions: ParsableArguments {
     completion: .file())
   var output: String?
 
-  func issue(_ kind: CredentialKind, at path: RemotePath, request: String, _ client: Client) async throws -> JoinPackage
-  {
-    try await self.terms.withIssueErrorContext(at: path) {
+  func issue(
+    _ kind: CredentialKind, at path: RemotePath, request: String, _ client: Client, device: DeviceClaim? = nil
+  ) async throws -> JoinPackage {
+    try await self.terms.withIssueErrorContext(at: path, isPerson: kind == .user && device == nil) {
       try await client.issueCredential(
         kind, at: path.text, request: request, lifetime: self.terms.lifetime, replaces: self.terms.replace,
-        refusesFormerPath: !self.terms.replace)
+        refusesFormerPath: !self.terms.replace, device: device)
     }
   }
 
@@ -215,6 +219,7 @@ struct UserAdd: ClientCommand {
       EXAMPLES:
         btrpc user add /people/bob --create-profile bob-profile
         btrpc user add /people/eve --request eve.request > eve.join
+        btrpc user add /people/bob --device laptop --create-profile laptop-profile
         btrpc user add /owner --replace --create-profile new-profile
       """)
 
@@ -231,6 +236,8 @@ struct UserAdd: ClientCommand {
 
   @OptionGroup var issue: IssueOptions
 
+  @OptionGroup var device: DeviceOption
+
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
@@ -241,21 +248,22 @@ struct UserAdd: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
+    let target: DeviceOption.Target = try await self.device.target(for: self.path, self.issue.terms, client)
     let request: String
-    let former = self.issue.terms.replacesOwnCredential(self.path, client) ? client.profile.directory : nil
+    let former = self.issue.terms.replacesOwnCredential(target.path, client) ? client.profile.directory : nil
     if let createProfile {
       request = try await LocalFile.onThread { try Profile.makeKeysAndRequest(at: createProfile, succeeding: former) }
     } else {
       request = try await IssueOptions.read(self.requestFile ?? "-")
-      try self.issue.terms.requireOwnKeyUnchanged(at: self.path, for: request, client)
+      try self.issue.terms.requireOwnKeyUnchanged(at: target.path, for: request, client)
     }
     let package: JoinPackage
     do {
-      package = try await self.issue.issue(.user, at: self.path, request: request, client)
+      package = try await self.issue.issue(.user, at: target.path, request: request, client, device: target.claim)
     } catch {
       // If only the answer was lost, the new profile is complete without it.
       if let createProfile, let former, !Self.provesNothingWasIssued(error), await self.isAccepted(createProfile) {
-        try IssueOptions.report(self.path.pathInDomain, profile: createProfile, json: self.options.json)
+        try IssueOptions.report(target.path.pathInDomain, profile: createProfile, json: self.options.json)
         return try Self.reportLockedOut(former, replacedBy: createProfile)
       }
       // Keep the new keys if the credential may exist.
@@ -264,14 +272,15 @@ struct UserAdd: ClientCommand {
       } else if let createProfile, let former {
         CommandOutput.printError(
           Terminal.escaped(
-            "btrpc: it is unknown whether \(self.path) has the new keys; if 'btrpc --profile \(createProfile) ls /' "
+            "btrpc: it is unknown whether \(target.path) has the new keys; if 'btrpc --profile \(createProfile) ls /' "
               + "works, use \(createProfile) instead of \(former); otherwise remove \(createProfile), and run this "
               + "command again")
         )
       }
       throw error
     }
-    if former == nil { self.issue.terms.warnOfReplacement(about: self.path) }
+    target.warnOfRemovedDevices(after: package)
+    if former == nil { self.issue.terms.warnOfReplacement(about: target.path) }
     if let createProfile {
       try await LocalFile.onThread { try Profile.join(package, in: createProfile) }
       try IssueOptions.report(package.path, profile: createProfile, json: self.options.json)

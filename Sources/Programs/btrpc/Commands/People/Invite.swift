@@ -45,14 +45,16 @@ struct InviteOptions: ParsableArguments {
   ///
   /// - Parameter command: the command to run on the other machine.
   func invite(
-    _ kind: CredentialKind, at path: RemotePath, typedAt command: String, _ client: Client, json: Bool
+    _ kind: CredentialKind, at path: RemotePath, typedAt command: String, _ client: Client, json: Bool,
+    device: DeviceClaim? = nil
   ) async throws -> JoinPackage {
-    let terms = InvitationTerms(
+    var terms = InvitationTerms(
       kind, at: path.text, lifetime: .seconds(self.minutes * 60), credentialLifetime: self.terms.lifetime,
       replaces: self.terms.replace)
+    terms.device = device
     try self.terms.requireOwnKeyUnchanged(at: path, client)
     let (minutes, via) = (self.minutes, self.via)
-    let package = try await self.terms.withIssueErrorContext(at: path) {
+    let package = try await self.terms.withIssueErrorContext(at: path, isPerson: kind == .user && device == nil) {
       try await client.invite(terms) { invitation in
         guard let address = via ?? invitation.meetingPointAddresses.first else {
           throw CommandFailure("\(invitation.meetingPoint) has not published an address; name one with --via")
@@ -146,20 +148,28 @@ struct UserInvite: ClientCommand {
       keys of the profile's authority do not leave it. Ctrl-C withdraws the code. With --json, the code and the result \
       are printed on one line each.
 
+      With --device, the other machine becomes a further device of a person who has joined already.
+
       EXAMPLES:
         btrpc user invite /people/ann
+        btrpc user invite /people/ann --device laptop
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @OptionGroup var invitation: InviteOptions
 
+  @OptionGroup var device: DeviceOption
+
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
   func run(_ client: Client) async throws {
+    let target: DeviceOption.Target = try await self.device.target(for: self.path, self.invitation.terms, client)
     let package = try await self.invitation.invite(
-      .user, at: self.path, typedAt: "btrpc setup", client, json: self.options.json)
+      .user, at: target.path, typedAt: "btrpc setup", client, json: self.options.json, device: target.claim)
+    target.warnOfRemovedDevices(after: package)
+    if target.claim != nil { return }
     if self.options.json { return }
     try CommandOutput.flush()
     // New users cannot store anything without a directory of their own. Only print the commands for it: just the owner

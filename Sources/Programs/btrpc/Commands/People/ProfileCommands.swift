@@ -28,6 +28,8 @@ struct ProfileShow: AsyncParsableCommand {
     var addresses: [String]
     var remembered: [String]
     var dns: String?
+    /// Set for a device.
+    var person: String?
   }
 
   func run() async throws {
@@ -40,11 +42,13 @@ struct ProfileShow: AsyncParsableCommand {
       directory: self.options.profileDirectory, domain: profile.domain, path: profile.path,
       expires: expires?.description, hasAuthority: profile.authority != nil,
       addresses: profile.startingPoints.map(describe),
-      remembered: MemberMemory(profile)?.remembered.map(describe) ?? [], dns: profile.dns)
+      remembered: MemberMemory(profile)?.remembered.map(describe) ?? [], dns: profile.dns,
+      person: profile.caller?.credential.device?.person.description)
     if self.options.json { return try JSONOutput.print(shown) }
     var rows = [
       ["profile:", shown.directory], ["domain:", "bt://\(shown.domain)/"], ["you are:", shown.path ?? "anonymous"],
     ]
+    if let person = shown.person { rows.append(["device of:", person]) }
     if let expires { rows.append(["expires:", Format.time(expires)]) }
     rows.append(["authority:", shown.hasAuthority ? "yes, you can add processes and users" : "no"])
     rows.append(["addresses:", shown.addresses.joined(separator: ", ")])

@@ -12,20 +12,31 @@ struct UserRemove: ClientCommand {
     abstract: "Lock a user out for good.",
     discussion: """
       Removes the user's credential, like 'btrpc rm'. The user's connections are closed, and new ones are refused. The \
-      user's files and permissions stay with the path, and the next user with this path inherits them.
+      user's files and permissions stay with the path, and the next user with this path inherits them. All \
+      devices and logins of the user are removed, too. With --device, only that device is removed.
 
       EXAMPLES:
         btrpc user remove /people/bob
+        btrpc user remove /people/ann --device laptop
       """,
     aliases: ["rm"])
 
   @OptionGroup var options: GlobalOptions
 
+  @OptionGroup var device: DeviceOption
+
   @Argument(help: "The path of the user's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
   func run(_ client: Client) async throws {
+    if let name = self.device.name {
+      let path: String = try await Devices(client).remove(named: name, of: self.path.text)
+      if self.options.json { try JSONOutput.print(CredentialRemoval.Removed(path: path)) }
+      return
+    }
+    let devices: [DeviceClaim] = (try? await Devices(client).list(of: self.path.text)) ?? []
     try await CredentialRemoval(client: client, kind: .user).remove(self.path, json: self.options.json)
+    DeviceOption.reportRemoval(of: devices, with: self.path)
   }
 }
 
@@ -34,7 +45,7 @@ struct CredentialRemoval {
   let client: Client
   let kind: VerifiedCredential.PrincipalKind
 
-  private struct Removed: Encodable {
+  fileprivate struct Removed: Encodable {
     var path: String
   }
 

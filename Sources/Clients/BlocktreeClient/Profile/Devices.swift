@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import FoundationEssentials
+package import Trust
+
+/// Adds, lists and removes the devices and logins of people.
+package struct Devices: Sendable {
+  private static let formatLevel: UInt32 = 3
+
+  private let client: Client
+
+  package init(_ client: Client) { self.client = client }
+
+  /// The claim for a new device, after checking that this profile and the domain can add it. Changes nothing.
+  package func claim(named name: String, of person: String, isLogin: Bool = false) async throws -> DeviceClaim {
+    _ = try self.path(named: name, of: person)
+    guard self.client.profile.authority != nil else {
+      throw BlocktreeError(
+        code: .failedPrecondition, reason: .profile,
+        message:
+          "your profile has no authority to add \(isLogin ? "logins" : "devices"); ask the domain's owner to run "
+          + "this command")
+    }
+    guard let file = try await self.credential(at: person), file.credential.kind == .user,
+      file.credential.device == nil, let claim = DeviceClaim(named: name, of: file.claims, isLogin: isLogin)
+    else {
+      throw BlocktreeError(
+        code: .notFound,
+        message:
+          "\(person) is not a person of the domain; see 'btrpc user list', and add people with 'btrpc user invite'")
+    }
+    // A process of an earlier release would not refuse the credential, but treat it as that of another person.
+    let directory: String = file.credential.directory.description
+    guard try await self.client.cluster(serving: directory).status().formatLevel >= Self.formatLevel else {
+      throw BlocktreeError(
+        code: .failedPrecondition,
+        message: "Devices and logins need format level \(Self.formatLevel); upgrade all processes, and run "
+          + "'btrpc cluster raise-format' for each cluster")
+    }
+    return claim
+  }
+
+  /// Adds a login, and creates its profile in a new directory. It is valid as long as this profile's authority.
+  ///
+  /// - Returns: the path of the login's credential.
+  @discardableResult
+  package func addLogin(
+    named name: String, of person: String, profileAt directory: String, replaces: Bool = false
+  ) async throws -> String {
+    let claim: DeviceClaim = try await self.claim(named: name, of: person, isLogin: true)
+    let request: String = try await LocalFile.onThread { try Profile.makeKeysAndRequest(at: directory) }
+    do {
+      let package: JoinPackage = try await self.client.issueCredential(
+        .user, at: claim.path.description, request: request, lifetime: nil, replaces: replaces,
+        refusesFormerPath: false, device: claim)
+      try await LocalFile.onThread { try Profile.join(package, in: directory) }
+      return package.path
+    } catch {
+      // The keys can go even if only the answer was lost: nothing is ever encrypted for a login.
+      try? await LocalFile.onThread { try Profile.discardRefusedKeys(at: directory) }
+      throw error
+    }
+  }
+
+  /// Locks a device or login out, and replaces the keys that it held.
+  ///
+  /// - Returns: the path of the removed credential.
+  /// - Throws: `BlocktreeError` with the code `notFound` if the person has no such device.
+  @discardableResult
+  package func remove(named name: String, of person: String) async throws -> String {
+    let path: String = try self.path(named: name, of: person)
+    guard try await self.credential(at: path)?.credential.device != nil else {
+      throw BlocktreeError(code: .notFound, message: "\(person) has no device '\(name)'; see 'btrpc user list'")
+    }
+    try await self.client.removeCredential(path)
+    return path
+  }
+
+  /// The devices and logins of a person, sorted by name.
+  package func list(of person: String) async throws -> [DeviceClaim] {
+    let person: TreePath = try TreePath(parsing: try self.client.treePath(person))
+    let directory: TreePath = person.parent ?? .root
+    var devices: [DeviceClaim] = []
+    for try await entry in self.client.list(directory.description) where entry.type == .credential {
+      guard let path = try? directory.appending(entry.name), DeviceClaim.possiblePerson(of: path) == person,
+        let device = try await self.credential(at: path.description)?.credential.device
+      else { continue }
+      devices.append(device)
+    }
+    return devices.sorted { $0.path < $1.path }
+  }
+
+  private func path(named name: String, of person: String) throws -> String {
+    guard let path = DeviceClaim.path(of: try TreePath(parsing: try self.client.treePath(person)), named: name) else {
+      throw BlocktreeError(
+        code: .invalidArgument,
+        message: "A device needs a person, and a name of 1 to \(DeviceClaim.nameByteCountMax) ASCII letters, digits, "
+          + "dots, hyphens or underscores")
+    }
+    return path.description
+  }
+
+  /// Nil unless a verified credential for this very path is there.
+  private func credential(at path: String) async throws -> VerifiedCredentialFile? {
+    let bytes: [UInt8]
+    do {
+      guard try await self.client.stat(path, followsLink: false).type == .credential else { return nil }
+      bytes = try await self.client.readAll(path, limit: CredentialFile.byteCountMax).bytes
+    } catch let error as BlocktreeError where error.code == .notFound {
+      return nil
+    }
+    let file = try? CredentialFile(bytes: bytes).verifyAsOfIssue(with: ChainVerifier(root: self.client.profile.root))
+    return file?.credential.path.bytes == Array(try self.client.treePath(path).utf8) ? file : nil
+  }
+}
