@@ -3,7 +3,6 @@
 package import BlocktreeSchema
 internal import Foundation
 internal import Inodes
-internal import SectorStore
 internal import Sectors
 internal import SwiftProtobuf
 package import Trust
@@ -22,6 +21,7 @@ package struct WebLinks: Sendable {
 
   package init(_ core: Filesystem) { self.core = core }
 
+  /// The cluster must have format level 3.
   package func make(
     _ request: Blocktree_V1_MakeWebLinkRequest, by caller: VerifiedCredential
   ) async throws(FilesystemError) -> Blocktree_V1_WebLink {
@@ -36,7 +36,6 @@ package struct WebLinks: Sendable {
     let store = try await WebLinkStore(self.core)
     let target = await WebLinkTarget(path, in: self.core)
     let file: InodeRecord = try target.readableFile(for: caller.actingPath)
-    guard store.member.formatLevel >= .requestDigests else { throw .webLinksNeedFormatLevel }
     var stored = Blocktree_V1_StoredWebLink()
     stored.link.id = id
     stored.link.path = path.description

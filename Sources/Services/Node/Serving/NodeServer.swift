@@ -54,6 +54,7 @@ extension Node {
     let addresses = try self.dialableAddressesOnceKnown(transport)
     var handlers = try self.clientServiceHandlers(components) + components.memberHandlers
     if let router { handlers.append(router.handler) }
+    if let files = components.clients?.files { handlers.append(WebLinkServiceHandler(files)) }
     if let clients = components.clients {
       handlers += [
         clients.messageServiceHandler,
@@ -133,6 +134,7 @@ extension Node {
       Blocktree_V1_ExposureService.descriptor,
     ]
     if clients.files != nil { hosted.append(Blocktree_V1_FilesystemService.descriptor) }
+    if clients.files != nil { hosted.append(Blocktree_V1_WebLinkService.descriptor) }
     if components.member != nil { hosted.append(Blocktree_V1_SectorService.descriptor) }
     let stored: [(any RegistrableRPCService)?] = [clients.files, components.member?.sectorHandler]
     let names = hosted.map(\.fullyQualifiedService)
