@@ -438,6 +438,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ListShares" metadata.
+        public enum ListShares: Sendable {
+            /// Request type for "ListShares".
+            public typealias Input = Blocktree_V1_ListSharesRequest
+            /// Response type for "ListShares".
+            public typealias Output = Blocktree_V1_ListSharesResponse
+            /// Descriptor for "ListShares".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "ListShares",
+                type: .unary
+            )
+        }
         /// Namespace for "AddCredential" metadata.
         public enum AddCredential: Sendable {
             /// Request type for "AddCredential".
@@ -485,6 +498,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             ChangeShare.descriptor,
             Drain.descriptor,
             ListTasks.descriptor,
+            ListShares.descriptor,
             AddCredential.descriptor
         ]
     }
@@ -1250,6 +1264,25 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListTasksRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListTasksResponse>
+
+        /// Handle the "ListShares" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+        /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ListSharesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ListSharesResponse` messages.
+        func listShares(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListSharesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListSharesResponse>
 
         /// Handle the "AddCredential" method.
         ///
@@ -2020,6 +2053,25 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_ListTasksRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListTasksResponse>
+
+        /// Handle the "ListShares" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+        /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ListSharesResponse` message.
+        func listShares(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ListSharesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse>
 
         /// Handle the "AddCredential" method.
         ///
@@ -2793,6 +2845,25 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_ListTasksResponse
 
+        /// Handle the "ListShares" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+        /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ListSharesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ListSharesResponse` to respond with.
+        func listShares(
+            request: Blocktree_V1_ListSharesRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ListSharesResponse
+
         /// Handle the "AddCredential" method.
         ///
         /// > Source IDL Documentation:
@@ -3174,6 +3245,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.ListShares.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListSharesRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListSharesResponse>(),
+            handler: { request, context in
+                try await self.listShares(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.AddCredential.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_AddCredentialRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_AddCredentialResponse>(),
@@ -3514,6 +3596,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListTasksResponse> {
         let response = try await self.listTasks(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func listShares(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListSharesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListSharesResponse> {
+        let response = try await self.listShares(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -3960,6 +4053,19 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListTasksResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_ListTasksResponse>(
             message: try await self.listTasks(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func listShares(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ListSharesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse>(
+            message: try await self.listShares(
                 request: request.message,
                 context: context
             ),
@@ -4887,6 +4993,30 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListTasksResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListTasksResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ListShares" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+        /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ListSharesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ListSharesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listShares<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ListSharesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ListSharesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListSharesResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListSharesResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "AddCredential" method.
@@ -6176,6 +6306,41 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
+        /// Call the "ListShares" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+        /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ListSharesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ListSharesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func listShares<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ListSharesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ListSharesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListSharesResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListSharesResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.ListShares.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "AddCredential" method.
         ///
         /// > Source IDL Documentation:
@@ -7266,6 +7431,36 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListTasksRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListTasksResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListShares" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+    /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func listShares<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ListSharesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListSharesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listShares(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListSharesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListSharesResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -8485,6 +8680,40 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.listTasks(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListShares" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+    /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func listShares<Result>(
+        _ message: Blocktree_V1_ListSharesRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListSharesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ListSharesRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listShares(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -131,6 +131,57 @@ public nonisolated enum Blocktree_V1_LockKind: SwiftProtobuf.Enum, Swift.CaseIte
 
 }
 
+/// A step of PrepareSharing.
+public nonisolated enum Blocktree_V1_SharingStep: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// Not set. Refused.
+  case unspecified // = 0
+
+  /// From a cluster below: passed up to the root's cluster, which performs the other two steps.
+  case enable // = 1
+
+  /// From a cluster above: checks the format levels and processes here and below. Changes nothing.
+  case check // = 2
+
+  /// From a cluster above: makes the clusters here and below refuse processes of earlier releases, and checks again.
+  case lockOut // = 3
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .enable
+    case 2: self = .check
+    case 3: self = .lockOut
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .enable: return 1
+    case .check: return 2
+    case .lockOut: return 3
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_SharingStep] = [
+    .unspecified,
+    .enable,
+    .check,
+    .lockOut,
+  ]
+
+}
+
 /// Asks for records.
 public nonisolated struct Blocktree_V1_ReadRecordsRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -1290,11 +1341,76 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._listsLimits = newValue}
   }
 
+  /// Whether the cluster knows that the whole domain refuses processes of releases without shared folders and devices.
+  public var allowsSharing: Bool {
+    get {_storage._allowsSharing}
+    set {_uniqueStorage()._allowsSharing = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Asks for a step.
+public nonisolated struct Blocktree_V1_PrepareSharingRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The step.
+  public var step: Blocktree_V1_SharingStep = .unspecified
+
+  /// How long to wait for another process, in milliseconds. More than 8,000 counts as 8,000.
+  public var timeoutMs: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers PrepareSharing.
+public nonisolated struct Blocktree_V1_PrepareSharingResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Asks for shared folders.
+public nonisolated struct Blocktree_V1_FindSharesRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of a manager or member. Empty for all shared folders.
+  public var person: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers FindShares.
+public nonisolated struct Blocktree_V1_FindSharesResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The folders, including those in the trash. May include a few of other people: check their records.
+  public var folders: [Blocktree_V1_FileId] = []
+
+  /// The delegated directories that the cluster stores below the caller's directory.
+  public var clusters: [Blocktree_V1_ServedDirectory] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -1307,6 +1423,10 @@ nonisolated extension Blocktree_V1_FreezeState: SwiftProtobuf._ProtoNameProvidin
 
 nonisolated extension Blocktree_V1_LockKind: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0LOCK_KIND_UNSPECIFIED\0\u{1}LOCK_KIND_NONE\0\u{1}LOCK_KIND_SHARED\0\u{1}LOCK_KIND_EXCLUSIVE\0")
+}
+
+nonisolated extension Blocktree_V1_SharingStep: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0SHARING_STEP_UNSPECIFIED\0\u{1}SHARING_STEP_ENABLE\0\u{1}SHARING_STEP_CHECK\0\u{1}SHARING_STEP_LOCK_OUT\0")
 }
 
 nonisolated extension Blocktree_V1_ReadRecordsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -3139,7 +3259,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3156,6 +3276,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _formatLevel: UInt32 = 0
     var _limits: [Blocktree_V1_SpaceLimit] = []
     var _listsLimits: Bool = false
+    var _allowsSharing: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3180,6 +3301,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _formatLevel = source._formatLevel
       _limits = source._limits
       _listsLimits = source._listsLimits
+      _allowsSharing = source._allowsSharing
     }
   }
 
@@ -3212,6 +3334,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 12: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
         case 13: try { try decoder.decodeRepeatedMessageField(value: &_storage._limits) }()
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._listsLimits) }()
+        case 15: try { try decoder.decodeSingularBoolField(value: &_storage._allowsSharing) }()
         default: break
         }
       }
@@ -3266,6 +3389,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if _storage._listsLimits != false {
         try visitor.visitSingularBoolField(value: _storage._listsLimits, fieldNumber: 14)
       }
+      if _storage._allowsSharing != false {
+        try visitor.visitSingularBoolField(value: _storage._allowsSharing, fieldNumber: 15)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3289,10 +3415,130 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._formatLevel != rhs_storage._formatLevel {return false}
         if _storage._limits != rhs_storage._limits {return false}
         if _storage._listsLimits != rhs_storage._listsLimits {return false}
+        if _storage._allowsSharing != rhs_storage._allowsSharing {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_PrepareSharingRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".PrepareSharingRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}step\0\u{3}timeout_ms\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularEnumField(value: &self.step) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.timeoutMs) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.step != .unspecified {
+      try visitor.visitSingularEnumField(value: self.step, fieldNumber: 1)
+    }
+    if self.timeoutMs != 0 {
+      try visitor.visitSingularUInt32Field(value: self.timeoutMs, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_PrepareSharingRequest, rhs: Blocktree_V1_PrepareSharingRequest) -> Bool {
+    if lhs.step != rhs.step {return false}
+    if lhs.timeoutMs != rhs.timeoutMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_PrepareSharingResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".PrepareSharingResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_PrepareSharingResponse, rhs: Blocktree_V1_PrepareSharingResponse) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindSharesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindSharesRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}person\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.person) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.person.isEmpty {
+      try visitor.visitSingularStringField(value: self.person, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindSharesRequest, rhs: Blocktree_V1_FindSharesRequest) -> Bool {
+    if lhs.person != rhs.person {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindSharesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindSharesResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}folders\0\u{1}clusters\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.folders) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.clusters) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.folders.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.folders, fieldNumber: 1)
+    }
+    if !self.clusters.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.clusters, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindSharesResponse, rhs: Blocktree_V1_FindSharesResponse) -> Bool {
+    if lhs.folders != rhs.folders {return false}
+    if lhs.clusters != rhs.clusters {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

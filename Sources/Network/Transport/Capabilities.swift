@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The features that a server announces when a connection opens, in a parameter of its first SETTINGS frame.
+private import Synchronization
+
+/// The features that each side announces when a connection opens, in a parameter of its first SETTINGS frame.
 ///
 /// Earlier releases announce nothing, although they may have a feature. So a missing bit means "unknown". The bits are
 /// part of the contract: see `docs/schema.md`.
@@ -14,7 +16,20 @@ package struct Capabilities: OptionSet, Sendable {
 
   /// `Write` has the mode `REPLACE_UNCHANGED`.
   package static let replaceUnchanged = Capabilities(rawValue: 1 << 0)
+  /// The process knows shared folders and devices.
+  package static let sharing: Capabilities = Capabilities(rawValue: 1 << 1)
 
   /// The capabilities of a process of this release.
-  package static let current: Capabilities = [.replaceUnchanged]
+  package static let current: Capabilities = [.replaceUnchanged, .sharing]
+}
+
+/// The capabilities of a connection's client, which arrive after the handshake.
+package final class CallerCapabilities: Sendable {
+  private let bits: Atomic<Int64> = Atomic(-1)
+
+  /// Nil until the first call.
+  package internal(set) var announced: Capabilities? {
+    get { UInt32(exactly: self.bits.load(ordering: .acquiring)).map(Capabilities.init(rawValue:)) }
+    set { self.bits.store(newValue.map { Int64($0.rawValue) } ?? -1, ordering: .releasing) }
+  }
 }

@@ -9,6 +9,7 @@ package struct ConnectionIdentity: Sendable {
   package let caller: Caller
   /// For logs, such as `[IPv4]10.0.0.7:51312`. Proves nothing.
   package let remoteAddress: String
+  package let capabilities: CallerCapabilities = CallerCapabilities()
 }
 
 /// Transport data that the handler of a call can read.

@@ -60,14 +60,21 @@ struct Init: AsyncParsableCommand {
       valueName: "days"))
   var trashDays = 0
 
+  @Option(
+    help: ArgumentHelp(
+      "The format level, at most \(DomainCreation.formatLevelMax). Shared folders and devices need 3, which earlier "
+        + "releases cannot open. 'btrpc cluster raise-format' can raise it later.", valueName: "level"))
+  var formatLevel: UInt32 = 1
+
   func run() async throws {
     let directory = NodeDirectory(self.directoryOption.directory)
     let creation = DomainCreation(
       listen: self.listen, advertise: self.advertise, processName: self.name, userName: self.user,
       sectorSize: self.sectorSize, dns: self.dns, isClosed: self.refusesAnonymousCallers,
-      trashDays: self.trashDays)
+      trashDays: self.trashDays, formatLevel: self.formatLevel)
     let options = [
       "name": "--name", "user": "--user", "sector-size": "--sector-size", "dns": "--dns", "trash-days": "--trash-days",
+      "format-level": "--format-level",
     ]
     let made = try await withUsageErrors(options) { try await creation.run(at: directory) }
     Output.line(

@@ -127,7 +127,7 @@ struct Setup: AsyncParsableCommand {
     try await self.startOrPrintCommand(directory)
     let words =
       ["btnode", "init", "--closed", "--trash-days", "\(NodeSetup.trashDays)", "--dir", directory.path]
-      + outcome.addressOptions
+      + outcome.addressOptions + ["--format-level", "\(DomainCreation.formatLevelMax)"]
     let names = (self.name.map { ["--name", $0] } ?? []) + (self.user.map { ["--user", $0] } ?? [])
     Output.line(
       """

@@ -104,6 +104,7 @@ package enum RPCTable {
     RPCMethod(Files.CutOff.descriptor, Files.CutOff.Input.self, Files.CutOff.Output.self),
     RPCMethod(Files.Drain.descriptor, Files.Drain.Input.self, Files.Drain.Output.self),
     RPCMethod(Files.ListTasks.descriptor, Files.ListTasks.Input.self, Files.ListTasks.Output.self),
+    RPCMethod(Files.ListShares.descriptor, Files.ListShares.Input.self, Files.ListShares.Output.self),
     RPCMethod(Files.AddCredential.descriptor, Files.AddCredential.Input.self, Files.AddCredential.Output.self),
   ]
 
@@ -127,6 +128,8 @@ package enum RPCTable {
     RPCMethod(Sectors.KeepLocks.descriptor, Sectors.KeepLocks.Input.self, Sectors.KeepLocks.Output.self),
     RPCMethod(Sectors.SetFreeze.descriptor, Sectors.SetFreeze.Input.self, Sectors.SetFreeze.Output.self),
     RPCMethod(Sectors.SetTask.descriptor, Sectors.SetTask.Input.self, Sectors.SetTask.Output.self),
+    RPCMethod(Sectors.PrepareSharing.descriptor, Sectors.PrepareSharing.Input.self, Sectors.PrepareSharing.Output.self),
+    RPCMethod(Sectors.FindShares.descriptor, Sectors.FindShares.Input.self, Sectors.FindShares.Output.self),
     RPCMethod(Sectors.Status.descriptor, Sectors.Status.Input.self, Sectors.Status.Output.self),
   ]
 

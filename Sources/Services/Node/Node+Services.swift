@@ -119,6 +119,9 @@ extension Node {
       StaleLockCleanup(cluster: cluster, logger: self.logger),
       AbandonedUploadCleanup(cluster: cluster, logger: self.logger),
       BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting() },
+      BackgroundJob(name: "EarlierReleaseLockout") { [connections = server.transport.connections] in
+        await member.lockout.run(connections, parent: member.parent)
+      },
       FormerCredentialKeeper(
         cluster: cluster,
         file: FormerCredentialListFile(

@@ -69,6 +69,7 @@ package final class SectorCluster: Sendable {
   package let generations: GenerationRegistry
   package let formatLevels: FormatLevels
   package let quotas: ClusterQuotas
+  package let sharing: SharingGate
   package let tasks: StoredTasks
   package let healing: ReadHealing
   package let storeReleases: DamagedStoreReleases
@@ -160,6 +161,7 @@ package final class SectorCluster: Sendable {
     self.formatLevels = FormatLevels(log: log)
     self.leaseStreams = LeaseStreams(log: log, leases: self.leases, formatLevels: self.formatLevels)
     self.quotas = ClusterQuotas(log: log, roles: self.roles, formatLevels: self.formatLevels)
+    self.sharing = SharingGate(log: log, credentials: self.credentials)
     self.tasks = StoredTasks(log: log)
     self.storeReleases = DamagedStoreReleases(log: log)
     self.chains.add(member.credential, digest: self.signer)
@@ -273,7 +275,11 @@ private struct SectorFeatureState: SectorHooks {
 
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError) {
     try await core.quotas.checkQuotas(for: commit)
+    try await ShareIndex(core).requireRoom(for: commit)
+    try await core.sharing.admit(commit)
   }
+
+  func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] { ShareIndex.facts(from: old, to: new) }
 
   func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool) {
     await self.leases.announce(changes(), in: term)

@@ -951,6 +951,12 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .with { $0.task = MockCluster.task(.drain, request.path, request.cancel ? .cancelled : .running) }
   }
 
+  func listShares(
+    request: Blocktree_V1_ListSharesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListSharesResponse {
+    throw RPCError(code: .unimplemented, message: "")
+  }
+
   func listTasks(
     request: Blocktree_V1_ListTasksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListTasksResponse {

@@ -287,6 +287,11 @@ struct GatedVolume: Volume {
     return try await self.base.holdsCredentials(atOrBelow: directory)
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.base.usage() }
+  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
+    try self.gate.reach()
+    return try await self.base.shares(of: person, for: self.caller)
+  }
+
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)

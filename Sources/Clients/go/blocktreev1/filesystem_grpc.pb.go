@@ -213,6 +213,9 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: NOT_LEADER.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
+	// Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+	// directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+	ListShares(ctx context.Context, in *ListSharesRequest, opts ...grpc.CallOption) (*ListSharesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
@@ -632,6 +635,15 @@ func (c *filesystemServiceClient) ListTasks(ctx context.Context, in *ListTasksRe
 	return out, nil
 }
 
+func (c *filesystemServiceClient) ListShares(ctx context.Context, in *ListSharesRequest, opts ...grpc.CallOption) (*ListSharesResponse, error) {
+	out := new(ListSharesResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/ListShares", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) AddCredential(ctx context.Context, in *AddCredentialRequest, opts ...grpc.CallOption) (*AddCredentialResponse, error) {
 	out := new(AddCredentialResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/AddCredential", in, out, opts...)
@@ -841,6 +853,9 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: NOT_LEADER.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
+	// Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
+	// directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+	ListShares(context.Context, *ListSharesRequest) (*ListSharesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
@@ -949,6 +964,9 @@ func (UnimplementedFilesystemServiceServer) Drain(context.Context, *DrainRequest
 }
 func (UnimplementedFilesystemServiceServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListTasks not implemented")
+}
+func (UnimplementedFilesystemServiceServer) ListShares(context.Context, *ListSharesRequest) (*ListSharesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ListShares not implemented")
 }
 func (UnimplementedFilesystemServiceServer) AddCredential(context.Context, *AddCredentialRequest) (*AddCredentialResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method AddCredential not implemented")
@@ -1572,6 +1590,24 @@ func _FilesystemService_ListTasks_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FilesystemService_ListShares_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSharesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).ListShares(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/ListShares",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).ListShares(ctx, req.(*ListSharesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _FilesystemService_AddCredential_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AddCredentialRequest)
 	if err := dec(in); err != nil {
@@ -1701,6 +1737,10 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTasks",
 			Handler:    _FilesystemService_ListTasks_Handler,
+		},
+		{
+			MethodName: "ListShares",
+			Handler:    _FilesystemService_ListShares_Handler,
 		},
 		{
 			MethodName: "AddCredential",

@@ -90,6 +90,13 @@ type SectorServiceClient interface {
 	// services at or above everything that is stored here; they must check their own caller's permission. Durable when it
 	// is answered. Retries are safe.
 	SetTask(ctx context.Context, in *SetTaskRequest, opts ...grpc.CallOption) (*SetTaskResponse, error)
+	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
+	// service "sector". Retries are safe.
+	//
+	// Errors: NOT_LEADER; SHARING_REFUSED.
+	PrepareSharing(ctx context.Context, in *PrepareSharingRequest, opts ...grpc.CallOption) (*PrepareSharingResponse, error)
+	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+	FindShares(ctx context.Context, in *FindSharesRequest, opts ...grpc.CallOption) (*FindSharesResponse, error)
 	// Returns the state of the service.
 	Status(ctx context.Context, in *SectorServiceStatusRequest, opts ...grpc.CallOption) (*SectorServiceStatusResponse, error)
 }
@@ -282,6 +289,24 @@ func (c *sectorServiceClient) SetTask(ctx context.Context, in *SetTaskRequest, o
 	return out, nil
 }
 
+func (c *sectorServiceClient) PrepareSharing(ctx context.Context, in *PrepareSharingRequest, opts ...grpc.CallOption) (*PrepareSharingResponse, error) {
+	out := new(PrepareSharingResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/PrepareSharing", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sectorServiceClient) FindShares(ctx context.Context, in *FindSharesRequest, opts ...grpc.CallOption) (*FindSharesResponse, error) {
+	out := new(FindSharesResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/FindShares", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sectorServiceClient) Status(ctx context.Context, in *SectorServiceStatusRequest, opts ...grpc.CallOption) (*SectorServiceStatusResponse, error) {
 	out := new(SectorServiceStatusResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/Status", in, out, opts...)
@@ -368,6 +393,13 @@ type SectorServiceServer interface {
 	// services at or above everything that is stored here; they must check their own caller's permission. Durable when it
 	// is answered. Retries are safe.
 	SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error)
+	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
+	// service "sector". Retries are safe.
+	//
+	// Errors: NOT_LEADER; SHARING_REFUSED.
+	PrepareSharing(context.Context, *PrepareSharingRequest) (*PrepareSharingResponse, error)
+	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+	FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error)
 	// Returns the state of the service.
 	Status(context.Context, *SectorServiceStatusRequest) (*SectorServiceStatusResponse, error)
 	mustEmbedUnimplementedSectorServiceServer()
@@ -421,6 +453,12 @@ func (UnimplementedSectorServiceServer) KeepLocks(context.Context, *KeepLocksReq
 }
 func (UnimplementedSectorServiceServer) SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method SetTask not implemented")
+}
+func (UnimplementedSectorServiceServer) PrepareSharing(context.Context, *PrepareSharingRequest) (*PrepareSharingResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method PrepareSharing not implemented")
+}
+func (UnimplementedSectorServiceServer) FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method FindShares not implemented")
 }
 func (UnimplementedSectorServiceServer) Status(context.Context, *SectorServiceStatusRequest) (*SectorServiceStatusResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Status not implemented")
@@ -719,6 +757,42 @@ func _SectorService_SetTask_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SectorService_PrepareSharing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrepareSharingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SectorServiceServer).PrepareSharing(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.SectorService/PrepareSharing",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SectorServiceServer).PrepareSharing(ctx, req.(*PrepareSharingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SectorService_FindShares_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindSharesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SectorServiceServer).FindShares(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.SectorService/FindShares",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SectorServiceServer).FindShares(ctx, req.(*FindSharesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SectorService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SectorServiceStatusRequest)
 	if err := dec(in); err != nil {
@@ -792,6 +866,14 @@ var _SectorService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetTask",
 			Handler:    _SectorService_SetTask_Handler,
+		},
+		{
+			MethodName: "PrepareSharing",
+			Handler:    _SectorService_PrepareSharing_Handler,
+		},
+		{
+			MethodName: "FindShares",
+			Handler:    _SectorService_FindShares_Handler,
 		},
 		{
 			MethodName: "Status",

@@ -70,6 +70,7 @@ final class CallDispatcher: Sendable {
     guard let handler = known else { return nil }
     let executor = EventLoopExecutor(eventLoop)
     return { stream in
+      connection.identity.capabilities.announced = stream.connection.peerCapabilities
       // Refuse calls on a connection that is about to close: its caller may have been revoked.
       guard !connection.refusesCalls else { return stream.reset(.refusedStream) }
       if let refusal = stream.refusal { return stream.sendStatus(CallStatus(refusal), self.callHooks.answerMetadata) }

@@ -172,7 +172,8 @@ package struct Dialer: Sendable {
       let channel = context.channel
       let state = ConnectionState()
       let handler = try HTTP2Connection(
-        isServer: false, limits: self.limits, at: channel.eventLoop.now, ending: { state.beginDraining() })
+        isServer: false, limits: self.limits, capabilities: .current, at: channel.eventLoop.now,
+        ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
       self.drainAtCertificateExpiry(channel, at: credential, state: state)
       self.links?.add(channel, kind, peer: credential.path, serves: false)

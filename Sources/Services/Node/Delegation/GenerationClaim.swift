@@ -91,6 +91,7 @@ struct GenerationClaim: Sendable {
       self.logger.warning(
         "limits on space were not taken over, because the parent cluster runs an earlier release; set them again")
     }
+    let above: Blocktree_V1_SectorServiceStatusResponse = try await self.parent.volume().status()
     // This makes the store completely, or not at all.
     try await OwnerOnlyFiles.createDirectoryAtomically(path) { temporary in
       let configuration = StoreConfiguration(generation: generation.rawValue, sectorSize: sectorSize)
@@ -108,6 +109,11 @@ struct GenerationClaim: Sendable {
           member: SectorCluster.SigningMember(credential: identity.credential, key: identity.keys.signing),
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
+        // Shared folders need this level in every cluster of the domain.
+        if FormatLevel(supportedByOther: above.formatLevel) >= .shares || above.allowsSharing {
+          try await cluster.formatLevels.raiseAsOnlyMember(to: .shares)
+        }
+        if above.allowsSharing { try await cluster.sharing.allowSharing() }
         try await cluster.quotas.inheritQuotas(limits ?? [])
       } catch {
         store.stopWithoutCheckpoint()

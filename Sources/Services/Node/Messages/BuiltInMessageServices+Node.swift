@@ -70,6 +70,9 @@ extension BuiltInMessageServices {
     self.add(.filesystem) { (request: Blocktree_V1_ListTasksRequest, context) in
       try await files.listTasks(request: request, context: context)
     }
+    self.add(.filesystem) { (request: Blocktree_V1_ListSharesRequest, context) in
+      try await files.listShares(request: request, context: context)
+    }
     self.add(.filesystem) { (request: Blocktree_V1_AddCredentialRequest, context) in
       try await files.addCredential(request: request, context: context)
     }

@@ -110,10 +110,11 @@ extension Node {
     policy.admit = { try LoginPolicy.admit($0) }
     if let discovery = components.clients?.discovery {
       let remotePrincipals = RemotePrincipalCheck(principals: discovery.principals, lookup: discovery.lookup)
-      policy.admit = { [removal = components.member?.removal] context in
+      policy.admit = { [removal = components.member?.removal, lockout = components.member?.lockout] context in
         try LoginPolicy.admit(context)
         try removal?.admit(context)
         try await remotePrincipals.admit(context)
+        try lockout?.admit(context)
       }
     }
     let sectors = components.member?.sectors

@@ -45,7 +45,7 @@ package struct NodeSetup: Sendable {
     let (listen, address) = try self.chooseAddresses(DefaultRoute.address())
     let creation = DomainCreation(
       listen: listen, advertise: address, processName: processName, userName: user, dns: dns, isClosed: true,
-      trashDays: Self.trashDays)
+      trashDays: Self.trashDays, formatLevel: DomainCreation.formatLevelMax)
     let result = try await creation.run(at: directory)
     return (Outcome(directory: directory, listen: listen, address: address), result)
   }

@@ -90,6 +90,22 @@ final class RemoteVolume: Volume {
     return try status.limits.map { limit throws(SectorError) in try QuotaSetting(limit) }
   }
 
+  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
+    // Below this level, the cluster has no shares, and may not know the call.
+    guard try await self.appliedFormatLevel() >= .shares else { return ShareIndex.Found() }
+    let answer = try await self.cluster.call(.read) { call in
+      var request = Blocktree_V1_FindSharesRequest()
+      request.person = person?.description ?? ""
+      return try await call.sectors.findShares(request, options: call.options)
+    }
+    // Commits in flight can exceed the limit a little.
+    let folders = answer.folders.prefix(2 * ShareIndex.countMax).compactMap { try? FileID($0) }
+    guard folders.count == answer.folders.count, folders.allSatisfy({ $0.generation == self.generation }) else {
+      throw .malformedAnswer("folders")
+    }
+    return ShareIndex.Found(folders: folders, children: answer.clusters.compactMap { ChildCluster($0) })
+  }
+
   // MARK: Records
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {

@@ -278,6 +278,8 @@ protocol SectorHooks: Sendable {
     in core: SectorCluster) async
   /// Refuses a commit that the core has accepted, if further rules forbid it.
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError)
+  /// The facts that must change together with a record.
+  func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact]
   /// Waits until changes may enter the log; false if the term has ended. The caller must end the announcement.
   func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool)
   func end(_ announcement: ChangeAnnouncement)

@@ -71,7 +71,7 @@ extension SectorCluster {
 
   /// Lower format levels have no shares, so permissions of the caller's own count there.
   private var accessBelowUnknownDirectories: PathAccess {
-    self.log.formatLevel < .requestDigests ? .belowClosedDirectory : .unknown
+    self.log.formatLevel < .shares ? .belowClosedDirectory : .unknown
   }
 
   /// The record of a directory; nil if it does not exist, is damaged, or is not a directory.

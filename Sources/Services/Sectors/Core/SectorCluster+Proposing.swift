@@ -238,7 +238,7 @@ extension SectorCluster {
     for (file, version) in accepted.requiredVersions.sorted(by: { $0.key < $1.key }) {
       addCondition(file, version.rawValue)
     }
-    change.facts += accepted.retired.sorted().map(Self.retiredFact)
+    change.facts += accepted.retired.sorted().map(Self.retiredFact) + accepted.featureFacts
     change.facts += self.formerCredentialFacts(of: accepted)
     for operation in commit.operations {
       guard let session = SessionID(operation.id.session) else { throw .sessionUnknown }

@@ -34,6 +34,7 @@ extension SectorCluster {
     var acceptanceDigests: ArraySlice<Digest32> = []
     /// The effects of the commit on data that clients may have cached.
     var cachedDataChanges: [CachedDataChange] = []
+    var featureFacts: [Change.Fact] = []
     /// The changes in flight that the validation relies on.
     let pendingDependencies: PendingDependencies
   }
@@ -122,6 +123,7 @@ extension SectorCluster {
       let old = presentInodes[record.fileID] ?? NewestInode(record: nil, unfinished: [])
       try await self.validateRecord(record, over: old, by: committer, policy, view, &accepted)
       accepted.cachedDataChanges += CachedDataChange.all(from: old.record, to: record, by: commit.leaseHolder)
+      accepted.featureFacts += self.hooks.facts(from: old.record, to: record)
     }
     for file in commit.removals {
       guard let old = presentInodes[file]?.record else {
@@ -130,6 +132,7 @@ extension SectorCluster {
       try policy.authorizeRemoval(of: old)
       accepted.removed[file] = old.version
       accepted.cachedDataChanges += CachedDataChange.all(from: old, to: nil, by: commit.leaseHolder)
+      accepted.featureFacts += self.hooks.facts(from: old, to: nil)
       if old.attributes.part.type == .file { accepted.removedFiles.append(file) }
       if old.attributes.part.type == .credential { accepted.removedCredentials.insert(file) }
       accepted.inodeCountChange -= 1

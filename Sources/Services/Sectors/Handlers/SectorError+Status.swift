@@ -145,6 +145,7 @@ extension SectorError: StatusConvertible {
         .resourceExhausted,
         "A directory with more than \(limit) files cannot be moved into or out of a limit on space; copy it instead.",
         reason: "LIMIT_REACHED", ["limit": "\(limit)", "field": Self.quotaMoveField])
+    case .sharingRefused(let refusal): refusal.status
     case .internalFault:
       // The log has the details, the answer does not.
       .init(.internalError, "This process has failed.", reason: "INTERNAL")

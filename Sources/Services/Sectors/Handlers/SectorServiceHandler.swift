@@ -281,6 +281,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.formatLevel = cluster.formatLevel.rawValue
       $0.limits = limits?.map(\.message) ?? []
       $0.listsLimits = limits != nil
+      $0.allowsSharing = cluster.sharing.allowsSharing
     }
   }
 

@@ -40,6 +40,11 @@ package struct FormatLevels: Sendable {
     return level
   }
 
+  /// Raises the format level of a new cluster.
+  package func raiseAsOnlyMember(to level: FormatLevel) async throws {
+    _ = try await self.raiseFormatLevel(to: level) { _, _ in throw SectorError.busy }
+  }
+
   /// Throws unless all other members support a level. Asks them at the same time.
   func requireSupport(
     of level: FormatLevel, by membership: Membership, ask: @escaping FormatLevels.Query

@@ -186,7 +186,7 @@ package struct ClusterQuotas: Sendable {
   /// must be the only one.
   package func inheritQuotas(_ settings: [QuotaSetting]) async throws {
     if settings.isEmpty { return }
-    _ = try await self.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in throw SectorError.busy }
+    try await self.formatLevels.raiseAsOnlyMember(to: .quotas)
     for setting in settings {
       if case .owner = setting.scope {
         try await self.setQuota(ofOwner: setting.path, limit: setting.limit)

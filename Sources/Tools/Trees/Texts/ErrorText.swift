@@ -134,6 +134,7 @@ package enum ErrorText {
       "the process belongs to the cluster as it was before a recovery; use another process"
     case .processNeeded:
       "the cluster needs this process now, as other processes do not run; see 'btrpc cluster status'"
+    case .sharingRefused: String(error.message.dropLast())
     case .lastProcess:
       "this is the only process that stores the domain; add another process first"
     case .operationReused: "another request, or other data, was stored with this operation id; run it again"

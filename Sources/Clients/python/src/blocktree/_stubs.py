@@ -23,6 +23,7 @@ READING = {
         "FindFileLock",
         "KeepFiles",
         "List",
+        "ListShares",
         "ListTasks",
         "OpenSession",
         "Read",

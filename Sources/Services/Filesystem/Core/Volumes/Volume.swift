@@ -76,6 +76,8 @@ package protocol Volume: Sendable {
   /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
   /// may have limits, but runs a release that does not list them.
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
+  /// The shared folders of a person, or all; see `ShareIndex.find(of:for:)`.
+  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found
   /// Whether the generation accepts commits, as far as the answering member has applied its log.
   func freezeState() async throws(SectorError) -> FreezeState
   /// Sets whether the generation accepts commits. Only filesystem services of the parent cluster may do that. The new
@@ -151,6 +153,12 @@ extension SectorCluster: Volume {
 
   package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.quotas.quotaSettings(for: process)
+  }
+
+  package func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+    -> ShareIndex.Found
+  {
+    try await ShareIndex(self).find(of: person, for: process)
   }
 
   package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {

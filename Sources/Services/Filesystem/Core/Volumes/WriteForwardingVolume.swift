@@ -224,6 +224,9 @@ struct WriteForwardingVolume: Volume {
     }
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.own.usage() }
+  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
+    try await self.own.shares(of: person, for: process)
+  }
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.own.quotaSettings(for: process)
   }

@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+package import GRPCCore
+internal import Inodes
+internal import Trust
+
+extension FilesystemServiceHandler {
+  package func listShares(
+    request: Blocktree_V1_ListSharesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ListSharesResponse {
+    let scope: TreePath = request.path.isEmpty ? .root : try TreePath(request: request.path)
+    let last: FileID? = request.hasAfter ? try? FileID(request.after) : nil
+    guard last != nil || !request.hasAfter else { throw FilesystemError.invalid(field: "after") }
+    return try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await ShareListing(core: self.filesystem, caller: caller).page(below: scope, after: last)
+    }
+  }
+}

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+package import Inodes
+internal import SwiftProtobuf
+package import Trust
+
+/// The cluster of a delegated directory, as its parent cluster knows it.
+package struct ChildCluster: Hashable, Sendable {
+  package let generation: Generation
+  package let path: TreePath
+  package let directory: FileID
+
+  /// The clusters of the directories that a cluster stores, sorted by path.
+  static func all(_ log: ClusterLog, _ credentials: CredentialIndex) async throws(SectorError) -> [ChildCluster] {
+    var children: [ChildCluster] = []
+    for path in credentials.sectorHostDirectories.sorted() where path != log.home.path {
+      guard let directory = credentials.processes(in: path).first?.directory, directory.generation == log.generation,
+        let generation = try await log.possiblyStaleRecord(directory)?.attributes.part.servedByGeneration
+      else { continue }
+      children.append(ChildCluster(generation: generation, path: path, directory: directory))
+    }
+    return children
+  }
+}
+
+extension ChildCluster {
+  package init?(_ message: Blocktree_V1_ServedDirectory) {
+    guard let path = try? TreePath(parsing: message.path), let id = try? FileID(message.fileID) else { return nil }
+    self.init(generation: Generation(message.generation), path: path, directory: id)
+  }
+
+  var message: Blocktree_V1_ServedDirectory {
+    .with { ($0.generation, $0.path, $0.fileID) = (self.generation.rawValue, "\(self.path)", self.directory.message) }
+  }
+}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+package import GRPCCore
+internal import Inodes
+internal import SwiftProtobuf
+internal import Trust
+
+extension SectorServiceHandler {
+  package func prepareSharing(
+    request: Blocktree_V1_PrepareSharingRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_PrepareSharingResponse {
+    let (caller, home) = (try self.cluster.roles.caller(context), self.cluster.home.path)
+    guard self.cluster.roles.hostsSectorsAnywhere(caller),
+      request.step == .enable ? home.isAncestor(of: caller.directory) : caller.directory.isAncestor(of: home)
+    else { throw SectorError.permissionDenied }
+    try await self.cluster.sharing.perform(
+      request.step, within: min(.milliseconds(request.timeoutMs), SharingGate.timeout))
+    return Blocktree_V1_PrepareSharingResponse()
+  }
+
+  package func findShares(
+    request: Blocktree_V1_FindSharesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_FindSharesResponse {
+    let caller: VerifiedCredential = try self.cluster.roles.caller(context)
+    let person: TreePath? = try? TreePath(parsing: request.person)
+    guard person != nil || request.person.isEmpty else { throw SectorError.invalid(field: "person") }
+    let found: ShareIndex.Found = try await ShareIndex(self.cluster).find(of: person, for: caller)
+    return .with { ($0.folders, $0.clusters) = (found.folders.map(\.message), found.children.map(\.message)) }
+  }
+}
