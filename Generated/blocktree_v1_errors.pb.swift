@@ -306,7 +306,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case exposedCallBroken // = 73
 
   /// FAILED_PRECONDITION: a change of a share, a rename or a link breaks a rule of shared folders. Nothing was done. The
-  /// message names a remedy. Metadata: "file", the path of the file concerned, if the caller may see it; and "cause":
+  /// message names a remedy. Metadata: "file", if the caller may see the file concerned: its path, beginning with the
+  /// name of the moved or shared item; and "cause":
   /// - CONSENT: another owner's file would come under a new manager. Metadata "owner", if the caller may see the file.
   /// - SHARED_FOLDER: only a share's manager may bring another shared folder into it.
   /// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
@@ -316,6 +317,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// - MANAGER: the manager cannot be removed, or be made a reader.
   /// - NOT_SHARED: the directory is not a shared folder.
   /// - ROOT: the root directory cannot be shared.
+  /// - GRANT: a grant without a key has no effect on a directory in a share.
   case shareRefused // = 74
 
   /// FAILED_PRECONDITION: the domain cannot have shared folders or devices yet, because an earlier release could serve

@@ -101,6 +101,7 @@ package enum RPCTable {
     RPCMethod(Files.Grant.descriptor, Files.Grant.Input.self, Files.Grant.Output.self),
     RPCMethod(Files.Revoke.descriptor, Files.Revoke.Input.self, Files.Revoke.Output.self),
     RPCMethod(Files.Rekey.descriptor, Files.Rekey.Input.self, Files.Rekey.Output.self),
+    RPCMethod(Files.ChangeShare.descriptor, Files.ChangeShare.Input.self, Files.ChangeShare.Output.self),
     RPCMethod(Files.CutOff.descriptor, Files.CutOff.Input.self, Files.CutOff.Output.self),
     RPCMethod(Files.Drain.descriptor, Files.Drain.Input.self, Files.Drain.Output.self),
     RPCMethod(Files.ListTasks.descriptor, Files.ListTasks.Input.self, Files.ListTasks.Output.self),

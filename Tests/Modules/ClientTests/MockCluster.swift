@@ -938,6 +938,10 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .with { $0.info = info }
   }
 
+  func changeShare(
+    request: Blocktree_V1_ChangeShareRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ChangeShareResponse { throw self.unimplemented }
+
   func rekey(request: Blocktree_V1_RekeyRequest, context: ServerContext) async throws -> Blocktree_V1_RekeyResponse {
     let info = try self.change(request.path, "rekey", request.hasOperation ? request.operation : nil)
     return .with {

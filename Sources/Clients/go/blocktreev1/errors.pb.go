@@ -229,7 +229,8 @@ const (
 	// call.
 	Reason_REASON_EXPOSED_CALL_BROKEN Reason = 73
 	// FAILED_PRECONDITION: a change of a share, a rename or a link breaks a rule of shared folders. Nothing was done. The
-	// message names a remedy. Metadata: "file", the path of the file concerned, if the caller may see it; and "cause":
+	// message names a remedy. Metadata: "file", if the caller may see the file concerned: its path, beginning with the
+	// name of the moved or shared item; and "cause":
 	// - CONSENT: another owner's file would come under a new manager. Metadata "owner", if the caller may see the file.
 	// - SHARED_FOLDER: only a share's manager may bring another shared folder into it.
 	// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
@@ -239,6 +240,7 @@ const (
 	// - MANAGER: the manager cannot be removed, or be made a reader.
 	// - NOT_SHARED: the directory is not a shared folder.
 	// - ROOT: the root directory cannot be shared.
+	// - GRANT: a grant without a key has no effect on a directory in a share.
 	Reason_REASON_SHARE_REFUSED Reason = 74
 	// FAILED_PRECONDITION: the domain cannot have shared folders or devices yet, because an earlier release could serve
 	// them. Metadata: "cause", which is FORMAT_LEVEL, TOO_OLD or UNREACHABLE; "processes", at most 16 paths, separated by

@@ -57,6 +57,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case formerPrincipal(removed: Int64)
   /// The move or link would let these principals read the file, who cannot read it now.
   case moreReaders([TreePath])
+  /// The request breaks a rule of shared folders.
+  case shareRefused(ShareRefusal)
   /// This process has no key for the file or directory.
   case noKey(FileID)
   /// The key is also stored in an entry of this directory, which belongs to another generation, and must be replaced
@@ -210,6 +212,7 @@ extension FilesystemError: StatusConvertible {
         .failedPrecondition,
         "More principals have the key of the new directory, and could read the file.", reason: "MORE_READERS",
         ["readers": readers.prefix(16).map(\.description).joined(separator: ",")])
+    case .shareRefused(let cause): .init(.failedPrecondition, cause.sentence, reason: "SHARE_REFUSED", cause.metadata)
     case .noKey(let file):
       .init(
         .failedPrecondition, "This process does not have the key.", reason: "NO_KEY", ["file": "\(file)"])

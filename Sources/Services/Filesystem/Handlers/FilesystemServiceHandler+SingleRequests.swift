@@ -73,6 +73,9 @@ extension FilesystemServiceHandler: SingleRequestMethodProvider {
         try await self.revoke(request: $0, context: $1)
       },
       .init(Blocktree_V1_FilesystemService.Method.Rekey.descriptor) { try await self.rekey(request: $0, context: $1) },
+      .init(Blocktree_V1_FilesystemService.Method.ChangeShare.descriptor) {
+        try await self.changeShare(request: $0, context: $1)
+      },
       .init(Blocktree_V1_FilesystemService.Method.CutOff.descriptor) {
         try await self.cutOff(request: $0, context: $1)
       },

@@ -174,6 +174,20 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     return .with { $0.info = info.message }
   }
 
+  package func changeShare(
+    request: Blocktree_V1_ChangeShareRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ChangeShareResponse {
+    let outcome = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+      try await self.parts.shares.change(
+        TreePath(request: request.path), ShareChange(request), OperationContext(caller, request))
+    }
+    return .with {
+      $0.info = outcome.info.message
+      $0.keyHolders = outcome.keyHolders.map(\.description)
+      if let former = outcome.former { $0.former = former.message }
+    }
+  }
+
   package func drain(
     request: Blocktree_V1_DrainRequest, context: ServerContext
   ) async throws -> Blocktree_V1_DrainResponse {

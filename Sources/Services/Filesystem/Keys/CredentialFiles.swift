@@ -91,6 +91,8 @@ package struct CredentialFiles: Sendable {
       // The authority's signature proves who the principal is. The caller still needs permission to add the file now,
       // because old credentials that were removed are known to many principals.
       try edit.requirePermission([.write, .execute], in: parent, place.access)
+      try await place.access.requireManagerIfShared(
+        of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
       let present = try await edit.entry(name, in: parent)
       guard present == nil || !mustBeNew else { throw .alreadyExists }
       try await DeviceCredentials(keys: self.keys).requireAddable(verified, over: present, in: parent, &edit)

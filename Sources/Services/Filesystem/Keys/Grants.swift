@@ -43,6 +43,9 @@ package struct Grants: Sendable {
       }
       if let info = try await self.resultOfEarlierAttempt(request, state.fileID) { return info }
       try await DeviceCredentials(keys: self.keys).requireGrantable(permission, to: subject, withKey: withKey)
+      if !withKey, state.type == .directory, place.access.share(of: known.record.attributes.part) != nil {
+        throw .shareRefused(.grantOnDirectory)
+      }
       var readcap: Readcap?
       if let recipient {
         let key = try await self.requireKey(state, known.record, at: place, path)
@@ -152,6 +155,7 @@ package struct Grants: Sendable {
       path, for: request.caller, follow: true, needsMember: true)
     try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
     guard state.type == .directory else { throw .notDirectory }
+    try await place.access.requireManagerIfShared(of: known.record.attributes.part, request.caller, in: self.core)
     // The parent cluster stores the entry of the home. The root directory has none.
     guard place.parentWithinHome != nil else {
       throw self.core.home.path.isRoot ? .invalid(field: "path") : self.core.parentRedirection(upTo: nil)

@@ -12,12 +12,13 @@ extension Edit {
   /// - Parameters:
   ///   - present: the directories from the home to the file's present parent.
   ///   - new: the directories from the home to the new parent.
+  ///   - access: the access in the present parent. In a share, roles count instead of the mode.
   ///   - isAccepted: whether the caller accepts more readers. This counts only for the file's owner and the owner of
   ///     the root directory. For a directory it counts only for the latter, because other owners' files in it would
   ///     become readable, too.
   /// - Throws: `moreReaders`.
   mutating func requireNoMoreReaders(
-    of file: FileID, from present: [FileID], to new: [FileID], isAccepted: Bool
+    of file: FileID, from present: [FileID], to new: [FileID], _ access: PathAccess, isAccepted: Bool
   ) async throws(FilesystemError) {
     guard present != new, let caller = self.caller.path else { return }
     let gained = try await self.readcapHolders(of: Filesystem.unsharedAncestors(new, for: present))
@@ -38,7 +39,7 @@ extension Edit {
     if attributes.type != .directory {
       // Principals who may read the file by its mode are not new readers.
       readers = readers.filter { reader in
-        !attributes.rules.permits(.read, caller: .principal(reader))
+        !(access.share == nil ? .open : access).permits(.read, by: attributes, for: .principal(reader))
       }
     }
     guard !readers.isEmpty else { return }

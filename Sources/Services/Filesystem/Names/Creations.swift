@@ -197,7 +197,8 @@ package struct Creations: Sendable {
       let isOwn = place.access.hasOwnerRights(for: record.attributes.part, request.caller)
       try self.core.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)
       try await edit.requireNoMoreReaders(
-        of: state.fileID, from: place.directories, to: newPlace.directories, isAccepted: acceptsReaders)
+        of: state.fileID, from: place.directories, to: newPlace.directories, place.access, isAccepted: acceptsReaders)
+      try await ShareConsent.requireLinkable(entry, from: place.directories, to: newPlace.directories, &edit)
       try await edit.addInodeLink(state.fileID, in: parent.fileID)
       edit.updateChangeTime(of: state.fileID, in: parent.fileID)
       entry.name = name

@@ -64,6 +64,10 @@ package struct Removals: Sendable {
         // Another file has this name now. Resolve the path again, because that file may have to go to the trash.
         if keeping != .nothing, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
         if entry.type == .credential, found.state.type != .credential { throw .keyOutdated(entry.fileID) }
+        if entry.type == .credential {
+          try await place.access.requireManagerIfShared(
+            of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
+        }
         try await edit.requireUnchanged(entry, if: kind)
         if try await edit.removeDanglingEntry(entry, from: parent) { return nil }
         try await edit.checkSticky(entry.fileID, in: parent, place.access)

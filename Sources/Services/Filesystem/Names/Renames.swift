@@ -28,6 +28,7 @@ package struct Renames: Sendable {
     {
       return self.core.info(of: try await self.recordAfterRename(of: file))
     }
+    let consentScan = ConsentScan()
     let record = try await self.core.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
       let source = try await self.core.resolvedPath(
         of: from, for: request.caller, follow: false, rotating: .ofDirectories)
@@ -66,7 +67,8 @@ package struct Renames: Sendable {
         sourceAccess: source.access, targetAccess: target.access,
         targetParentName: target.parentName, trashedDirectories: self.trash.directories(onWayTo: source),
         expectsFreeName: target.found == nil && request.replacementTrashPolicy != .nothing,
-        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID)
+        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID,
+        consentScan: consentScan)
       var request = request
       request.protectedFile = moved.state.fileID
       let policy: TrashPolicy = noReplace || target.found == nil ? .nothing : request.replacementTrashPolicy
@@ -83,6 +85,7 @@ package struct Renames: Sendable {
         guard movesDirectory else {
           return try await self.performRename(rename, displacement, alone: replaced, request)
         }
+        await ShareConsent.prepare(rename, for: request.caller, in: self.core)
         return try await self.core.directoryMoveQueue.runExclusively { () async throws(FilesystemError) in
           try await self.performRename(rename, displacement, alone: replaced, request)
         }
@@ -152,10 +155,11 @@ package struct Renames: Sendable {
       let successor = Displacement.Successor(
         name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
       // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
-      // owner, which would otherwise take that file and its history from their owner.
-      let isRelated = isVersion && successor.attributes.rules.owner == former.rules.owner || rename.placeInTrash == nil
+      // owner, which would otherwise take that file and its history from their owner, except in a share.
+      let keepsOwner = successor.attributes.rules.owner == former.rules.owner || rename.targetAccess.share != nil
+      let isRelated = isVersion && keepsOwner || rename.placeInTrash == nil
       inherited = try await displacement.displace(target, in: rename.to, by: isRelated ? successor : nil, &edit)
-      try await history.pass(from: before, to: successor.attributes, &edit)
+      try await history.pass(from: before, to: successor.attributes, rename.sourceAccess, &edit)
     }
     try await displacement.move(&history, of: before, rename, &edit)
     let moved = try await self.put(entry, rename, &edit)
@@ -182,7 +186,7 @@ package struct Renames: Sendable {
     for (var side, opposite) in zip(sides, sides.reversed()) {
       try await edit.inheritAccess(from: opposite.attributes, for: side.entry, side.rename)
       let after = try await edit.attributes(of: side.entry.fileID)
-      try await side.history.pass(from: side.attributes, to: after, &edit)
+      try await side.history.pass(from: side.attributes, to: after, side.rename.sourceAccess, &edit)
       try await displacement.move(&side.history, of: side.attributes, side.rename, &edit)
       let moved = try await self.put(side.entry, side.rename, &edit)
       try await side.history.store(in: moved, &edit)
@@ -219,7 +223,9 @@ package struct Renames: Sendable {
     _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) {
     try await edit.requireNoMoreReaders(
-      of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, isAccepted: rename.acceptsReaders)
+      of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess,
+      isAccepted: rename.acceptsReaders)
+    try await ShareConsent.requireMovable(entry, rename, &edit)
     guard entry.type == .directory else { return }
     if rename.from.fileID != rename.to.fileID { try await edit.require(rename.to.fileID, outside: entry.fileID) }
     // Read the record first. If another request then adds a credential below, the directory gets a new version, and
@@ -272,12 +278,19 @@ extension Edit {
       inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, let own = draft.currentAttributes?.rules
     else { return }
     let group = try self.originalRecord(of: rename.from).attributes.part.rules.group
+    let granted: AttributesPart = rename.targetAccess.effective(former)
+    var inherited: AccessRules = former.rules
+    inherited.entries = granted.rules.entries
+    // In a share, the file keeps its owner. With another one, a key that its owner gave itself would begin to count.
+    if rename.targetAccess.share != nil, inherited.owner != own.owner {
+      (inherited.owner, inherited.mode) = (own.owner, inherited.mode.withoutEffectiveSetID)
+    }
     let rules = own.inheritingFromReplacedFile(
-      former.rules, inheriting: inheritance, directoryGroup: group, by: self.caller)
+      inherited, inheriting: inheritance, directoryGroup: group, by: self.caller)
     guard rules != own else { return }
     try await self.changeAttributes(of: entry.fileID) { $0.rules = rules }
     // Keys go with the access list.
-    try await self.shareKey(of: entry, withHoldersOf: former.readcaps)
+    try await self.shareKey(of: entry, withHoldersOf: granted.readcaps)
   }
 
   /// Whether a key that opens the last directory of one way may fail to open that of another way.
@@ -338,6 +351,8 @@ struct Rename: Sendable {
   var placeInTrash: ResolvedPath?
   /// The file that the lookup found with the new name. Only its contents were checked for a move to the trash.
   var checkedTarget: FileID?
+  /// Checks a directory that enters or leaves a share.
+  var consentScan: ConsentScan = ConsentScan()
 
   /// For an exchange: the rename of the other file, in the opposite direction.
   var reversed: Rename {
@@ -345,7 +360,7 @@ struct Rename: Sendable {
       from: self.to, fromName: self.toName, to: self.from, toName: self.fromName, noReplace: self.noReplace,
       exchanges: self.exchanges, sourceAncestors: self.targetAncestors, targetAncestors: self.sourceAncestors,
       acceptsReaders: self.acceptsReaders, inheritance: self.inheritance, sourceAccess: self.targetAccess,
-      targetAccess: self.sourceAccess)
+      targetAccess: self.sourceAccess, consentScan: self.consentScan)
   }
 }
 

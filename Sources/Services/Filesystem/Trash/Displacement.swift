@@ -31,6 +31,8 @@ final class Displacement: Sendable {
   private let trash: Trash
   private var filesystem: Filesystem { self.trash.filesystem }
   private let retention: Retention
+  /// The access in the file's directory.
+  private let access: PathAccess
   private let request: OperationContext
   /// How long to keep the file; nil to delete it. An error matters only for a file that is worth keeping.
   private let keptSeconds: Result<UInt32?, FilesystemError>
@@ -38,16 +40,17 @@ final class Displacement: Sendable {
 
   init(
     _ trash: Trash, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
-    _ request: OperationContext
+    _ access: PathAccess, _ request: OperationContext
   ) {
     self.trash = trash
     self.retention = retention
     self.keptSeconds = keptSeconds
+    self.access = access
     self.request = request
   }
 
   convenience init(keepingNothing trash: Trash, _ request: OperationContext) {
-    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), request)
+    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), .open, request)
   }
 
   /// Whether a directory goes to the trash with its contents.
@@ -149,10 +152,10 @@ final class Displacement: Sendable {
       self.state.withLock({ $0.mayMoveVersions })
     else { return [] }
     let (former, next) = (try await edit.attributes(of: backup.fileID), try await edit.attributes(of: file.fileID))
-    guard FileHistory.continues(from: former.rules, to: next.rules, by: edit.caller) else { return [] }
+    guard FileHistory.continues(from: former, to: next, self.access, by: edit.caller) else { return [] }
     var history = try await FileHistory(of: backup, in: directory, &edit)
     try await history.detach(from: backup, &edit)
-    try await history.pass(from: former, to: next, &edit)
+    try await history.pass(from: former, to: next, self.access, &edit)
     try await self.move(&history, of: former, .init(backup.name, to: file.name, in: directory), &edit)
     return history.versions
   }
@@ -174,7 +177,7 @@ final class Displacement: Sendable {
     let former = try await edit.attributes(of: entry.fileID)
     var history = try await FileHistory(of: entry, in: directory, &edit)
     guard let successor, entry.type == .file, successor.attributes.type == .file,
-      FileHistory.continues(from: former.rules, to: successor.attributes.rules, by: edit.caller)
+      FileHistory.continues(from: former, to: successor.attributes, self.access, by: edit.caller)
     else {
       try await self.endHistory(history, of: entry, in: directory, &edit)
       return []
@@ -187,7 +190,7 @@ final class Displacement: Sendable {
     if let plan, retention.cause != .restoration {
       try await history.thinBurst(at: plan.name.removalTimeMilliseconds, &edit)
     }
-    try await history.pass(from: former, to: successor.attributes, &edit)
+    try await history.pass(from: former, to: successor.attributes, self.access, &edit)
     if successor.name != entry.name {
       try await self.move(&history, of: former, .init(entry.name, to: successor.name, in: directory), &edit)
     }
@@ -229,12 +232,12 @@ final class Displacement: Sendable {
     }
     if let plan {
       let kept = try await self.keep(entry, plan, history, in: directory, &edit)
-      try await history.pass(from: former, to: former, &edit)
+      try await history.pass(from: former, to: former, self.access, &edit)
       return try await history.store(in: kept, &edit)
     }
     // An item of an earlier release may be a version itself, and then the older ones belong to another file.
     if self.request.deletesVersions, !history.versions.isEmpty, removed == nil || removed?.kind == .removed {
-      try await history.pass(from: former, to: former, &edit)
+      try await history.pass(from: former, to: former, self.access, &edit)
       self.state.withLock { $0.hasDeletedVersions = true }
       return try await edit.deleteEntries([entry] + history.versions.map(\.entry), from: directory)
     }

@@ -138,6 +138,10 @@ struct FileHistory: Sendable {
       room -= record.content.body.count + record.attributes.body.count + record.links.body.count
     }
     guard room > 0, let own = draft.currentAttributes?.rules else { return nil }
+    // Members read everything in a share. So private versions must not enter one, and shared ones stay in theirs.
+    let crossing = try await ShareCrossing.between(
+      rename.sourceAncestors, rename.targetAncestors, isBinding: own.owner != edit.caller.path, &edit)
+    guard crossing == nil else { return nil }
     // A user who shares a file from a closed directory does not mean to share its drafts.
     var rules = own
     for left in Filesystem.unsharedAncestors(rename.sourceAncestors, for: rename.targetAncestors) {
@@ -149,7 +153,7 @@ struct FileHistory: Sendable {
     }
     do throws(FilesystemError) {
       try await edit.requireNoMoreReaders(
-        of: file, from: rename.sourceAncestors, to: rename.targetAncestors, isAccepted: false)
+        of: file, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess, isAccepted: false)
     } catch {
       guard case .moreReaders = error else { throw error }
       return nil
@@ -161,14 +165,20 @@ struct FileHistory: Sendable {
   // MARK: Access
 
   /// Whether a file that takes the place of another one continues its history. Otherwise the two are unrelated.
-  static func continues(from former: AccessRules, to next: AccessRules, by caller: CallerIdentity) -> Bool {
-    former.owner == next.owner
-      || former.permits([.read, .write], caller: caller) && next.permits(.read, caller: .principal(former.owner))
+  static func continues(
+    from former: AttributesPart, to next: AttributesPart, _ access: PathAccess, by caller: CallerIdentity
+  ) -> Bool {
+    former.rules.owner == next.rules.owner || access.isShareWriter(of: former, caller)
+      || former.rules.permits([.read, .write], caller: caller)
+        && next.rules.permits(.read, caller: .principal(former.rules.owner))
   }
 
   /// Prepares the versions for their next file. They stay closed to callers who cannot read the former one.
-  func pass(from former: AttributesPart, to next: AttributesPart, _ edit: inout Edit) async throws(FilesystemError) {
+  func pass(
+    from former: AttributesPart, to next: AttributesPart, _ access: PathAccess, _ edit: inout Edit
+  ) async throws(FilesystemError) {
     if self.versions.isEmpty, self.doubtfulItems.isEmpty { return }
+    let (former, next) = (access.effective(former), access.effective(next))
     let addsReaders =
       next.rules.owner != former.rules.owner || next.rules.limited(toReadersOf: former.rules) != next.rules
       || !next.readcaps.allSatisfy { former.isReadable(by: $0.principal) }

@@ -30,6 +30,15 @@ enum Restoration {
     case .version(let entry):
       _ = try await edit.requireUnchanged(entry.fileID)
       let file = try await edit.attributes(of: entry.fileID)
+      if place.access.share != nil {
+        // The item keeps its owner, and gets the grants that count for both inodes.
+        let (present, former) = (place.access.effective(file), place.access.effective(own))
+        var rules = present.rules.limited(toReadersOf: former.rules)
+        (rules.owner, rules.mode) = (own.rules.owner, file.rules.mode.withoutEffectiveSetID)
+        try await Self.setAccess(
+          of: &item, rules, present.readcaps.filter { former.isReadable(by: $0.principal) }, &edit)
+        return true
+      }
       var rules = file.rules
       if rules.owner != own.rules.owner {
         // The file has changed hands. In place, it must keep its owner, and that owner must not gain any content.

@@ -77,7 +77,7 @@ struct Trash: Sendable {
         keptSeconds = .failure(error)
       }
     }
-    return Displacement(self, retention, keptSeconds: keptSeconds, request)
+    return Displacement(self, retention, keptSeconds: keptSeconds, place.access, request)
   }
 
   /// The properties of a file that ``Retention`` needs.

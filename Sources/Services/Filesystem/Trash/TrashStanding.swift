@@ -11,6 +11,7 @@ enum TrashStanding: Hashable, Sendable {
   /// A former version of a present or removed file. The rules of both apply.
   case version(of: DirectoryEntry)
   /// A version whose file is gone or elsewhere. The file may be closed, so only the version's owner has access.
+  /// In a share, the members have it instead.
   case stayedBehind
 
   /// Requires the access that an item needs in addition to its own rules, and returns the item's standing. The
@@ -23,7 +24,8 @@ enum TrashStanding: Hashable, Sendable {
     guard let name = TrashName(item.name), name.kind != .removed, item.type == .file, !place.callerHoldsKey
     else { return standing }
     if case .version(let file) = standing { try await edit.requireReadable(file.fileID, at: place) }
-    if try await edit.attributes(of: item.fileID).rules.owner == edit.caller.path { return standing }
+    if place.access.share?.role(of: edit.caller) != nil { return standing }
+    if try await place.access.hasOwnerRights(for: edit.attributes(of: item.fileID), edit.caller) { return standing }
     // An item of an earlier release may be a version. In a large directory, its file cannot find it to close it.
     if standing == .stayedBehind || name.kind == nil && edit.trashNames(of: name.original, in: directory) == nil {
       throw try await edit.damageOrConflict(.permissionDenied)

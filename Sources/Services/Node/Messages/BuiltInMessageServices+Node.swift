@@ -61,6 +61,9 @@ extension BuiltInMessageServices {
     self.add(.filesystem) { (request: Blocktree_V1_RekeyRequest, context) in
       try await files.rekey(request: request, context: context)
     }
+    self.add(.filesystem) { (request: Blocktree_V1_ChangeShareRequest, context) in
+      try await files.changeShare(request: request, context: context)
+    }
     self.add(.filesystem) { (request: Blocktree_V1_CutOffRequest, context) in
       try await files.cutOff(request: request, context: context)
     }

@@ -73,7 +73,7 @@ extension Commit {
       sum + blocks.blocks.reduce(0) { $0 + $1.bytes.count }
     }
     let limits: [(String, Int, Int)] = [
-      ("conditions", message.conditions.count, SectorLimits.commitRecordsMax),
+      ("conditions", message.conditions.count, SectorLimits.conditionsMax(isFromFilesystem: isFromFilesystem)),
       ("records", message.records.count, SectorLimits.commitRecordsMax),
       ("removals", message.removals.count, SectorLimits.commitRecordsMax),
       ("blocks", message.blocks.count, SectorLimits.commitRecordsMax),

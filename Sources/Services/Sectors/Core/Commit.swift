@@ -158,8 +158,10 @@ package enum SectorLimits {
   /// The most such bytes if a filesystem service changes a single inode. The rest of that log entry takes less than 256
   /// KiB, so it fits into one append.
   package static let largeCommitByteCountMax: Int = (8 << 20) - (256 << 10)
-  /// The most records in a commit. Conditions and removals have the same limit.
+  /// The most records in a commit. Removals have the same limit.
   package static let commitRecordsMax = 1_024
+  /// The most conditions in a commit. A filesystem service needs one for each directory that it brings into a share.
+  static func conditionsMax(isFromFilesystem: Bool) -> Int { isFromFilesystem ? 20_480 : Self.commitRecordsMax }
   /// The most records in one read.
   package static let readRecordsMax = 256
   /// The most bytes of records in one read of more than one record.

@@ -149,7 +149,7 @@ extension SectorCluster {
   private static func checkLimits(_ commit: Commit, by committer: Committer) throws(SectorError) {
     let limits: [(String, Int, Int)] = [
       ("records", commit.records.count, SectorLimits.commitRecordsMax),
-      ("conditions", commit.conditions.count, SectorLimits.commitRecordsMax),
+      ("conditions", commit.conditions.count, SectorLimits.conditionsMax(isFromFilesystem: committer.directory != nil)),
       ("removals", commit.removals.count, SectorLimits.commitRecordsMax),
       ("chains", commit.chains.count, SectorLimits.chainsMax),
       ("locks", commit.requiredLocks.count, LockLimits.requiredLocksPerCommitMax),

@@ -105,6 +105,7 @@ package enum ErrorText {
     case .moreReaders:
       "\(error.metadata["readers"] ?? "more principals") could read it there, whatever its mode, as they have the key "
         + "of the directory; to allow that, its owner can use --accept-readers"
+    case .shareRefused: error.message.prefix(1).lowercased() + String(error.message.dropFirst().dropLast())
     case .formerPrincipal:
       "this path belonged to a removed user, whose files and permissions a new user would inherit; use --replace to "
         + "allow it, or choose another path"

@@ -47,6 +47,7 @@ extension Blocktree_V1_KnownFile {
 }
 
 extension Blocktree_V1_AddCredentialRequest: IdentifiedRequest {}
+extension Blocktree_V1_ChangeShareRequest: IdentifiedRequest {}
 extension Blocktree_V1_CutOffRequest: IdentifiedRequest {}
 extension Blocktree_V1_GrantRequest: IdentifiedRequest {}
 extension Blocktree_V1_RekeyRequest: IdentifiedRequest {}

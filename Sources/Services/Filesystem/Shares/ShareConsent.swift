@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+/// The rules for renames and hard links that enter or leave a share. They do not bind the owner of the root directory.
+enum ShareConsent {
+  /// Requires that the edit's caller may move an entry.
+  ///
+  /// - Throws: `shareRefused`.
+  static func requireMovable(
+    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    guard rename.from.fileID != rename.to.fileID else { return }
+    let owner: TreePath = try await edit.attributes(of: entry.fileID).rules.owner
+    let hasOtherNames: Bool = try await edit.draft(entry.fileID).currentLinks?.count ?? 0 > 1
+    guard entry.type == .directory || hasOtherNames || owner != edit.caller.path,
+      let crossing = try await ShareCrossing.between(
+        rename.sourceAncestors, rename.targetAncestors, isBinding: true, &edit)
+    else { return }
+    guard entry.type == .directory else {
+      return try await Self.require(crossing, of: entry.name, owner, hasOtherNames: hasOtherNames, edit)
+    }
+    let directory: InodeState = try await edit.filesystem.state(of: entry)
+    try await rename.consentScan.require(crossing, of: directory, named: entry.name, rename.sourceAccess, &edit)
+  }
+
+  /// Scans the directories that a rename moves before it blocks any queue. The rename itself reports refusals.
+  static func prepare(_ rename: Rename, for caller: CallerIdentity, in core: Filesystem) async {
+    guard rename.sourceAccess.share != nil || rename.targetAccess.share != nil else { return }
+    try? await core.reading(rename.from, as: caller) { edit throws(FilesystemError) in
+      try await edit.openDirectory(rename.to)
+      try edit.requirePermission([.write, .execute], in: rename.from, rename.sourceAccess)
+      try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
+      for side in rename.exchanges ? [rename, rename.reversed] : [rename] {
+        if let entry = try await edit.entry(side.fromName, in: side.from) {
+          try await Self.requireMovable(entry, side, &edit)
+        }
+      }
+    }
+  }
+
+  /// Requires that the edit's caller may give a file another name.
+  ///
+  /// - Throws: `shareRefused`.
+  static func requireLinkable(
+    _ entry: DirectoryEntry, from source: [FileID], to target: [FileID], _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    // The file may have been moved into or out of a share since its path was resolved.
+    if let parent = source.last, parent.generation == entry.fileID.generation,
+      let parents = try await edit.draft(entry.fileID).currentLinks?.parents, !parents.isEmpty,
+      !parents.contains(parent)
+    {
+      throw .contended
+    }
+    let owner: TreePath = try await edit.attributes(of: entry.fileID).rules.owner
+    // Programs link their own files out of busy directories. Conditions on these directories would often fail.
+    let isBinding: Bool = owner != edit.caller.path
+    guard let crossing = try await ShareCrossing.between(source, target, isBinding: isBinding, &edit) else { return }
+    try await Self.require(crossing, of: entry.name, owner, hasOtherNames: true, edit)
+  }
+
+  private static func require(
+    _ crossing: ShareCrossing, of name: PathComponent, _ owner: TreePath, hasOtherNames: Bool, _ edit: Edit
+  ) async throws(FilesystemError) {
+    guard let caller = edit.caller.path else { throw .permissionDenied }
+    if try await edit.filesystem.ownsRootDirectory(edit.caller) { return }
+    let file: String = (TrashName(name)?.original ?? name).description
+    if crossing.needsConsent, owner != caller { throw .shareRefused(.consent(file: file, owner: owner)) }
+    if hasOtherNames, !crossing.allowsOtherNames(by: caller) { throw .shareRefused(.otherNames(file: file)) }
+  }
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// A change of the share that decides about a file.
+struct ShareCrossing: Sendable {
+  /// The manager of the share that the file leaves; nil if it was not shared.
+  let from: TreePath?
+  /// The manager of the share that the file enters; nil if it will not be shared.
+  let to: TreePath?
+
+  /// Whether the file's owner must agree. An owner who has agreed once trusts all choices of that manager.
+  var needsConsent: Bool { self.to != nil && self.to != self.from }
+
+  /// Whether a caller may bring a shared folder along. Its people would keep it after leaving the share around it.
+  func allowsSharedFolders(by caller: TreePath) -> Bool { (self.to ?? caller) == caller }
+
+  /// Whether a caller may leave names of a file on both sides. A removed member could read on under the other name.
+  func allowsOtherNames(by caller: TreePath) -> Bool {
+    (self.from ?? caller) == caller && (self.to ?? caller) == caller
+  }
+
+  /// The crossing between two directories; nil if the same share, or none, decides about both.
+  ///
+  /// - Parameters:
+  ///   - source: the directories from the home to the present parent; `target` leads to the new one.
+  ///   - isBinding: whether the commit must fail if a directory that decides this is moved or shared meanwhile.
+  static func between(
+    _ source: [FileID], _ target: [FileID], isBinding: Bool, _ edit: inout Edit
+  ) async throws(FilesystemError) -> ShareCrossing? {
+    guard source != target else { return nil }
+    // Lower format levels have no shares, so the conditions would only cause conflicts.
+    let allowsShares: Bool = edit.filesystem.member.map { $0.formatLevel >= .shares } ?? true
+    let generation: Generation? = isBinding && allowsShares ? target.last?.generation : nil
+    let common: Int = target.count - Filesystem.unsharedAncestors(target, for: source).count
+    let from = try await Self.innermostShare(on: source, after: common, binding: generation, &edit)
+    let to = try await Self.innermostShare(on: target, after: common, binding: generation, &edit)
+    if from == nil, to == nil { return nil }
+    if let from, let to { return ShareCrossing(from: from.manager, to: to.manager) }
+    let around = try await Self.innermostShare(on: Array(target.prefix(common)), binding: generation, &edit)
+    return ShareCrossing(from: (from ?? around)?.manager, to: (to ?? around)?.manager)
+  }
+
+  /// The share that decides about the files in the last directory of a way from the home.
+  ///
+  /// - Parameters:
+  ///   - skipped: the number of directories to ignore at the beginning. With 0, those above the home count, too.
+  ///   - generation: the generation whose directories become conditions of the commit.
+  /// - Throws: `keyOutdated` if a directory was moved since the path was resolved.
+  static func innermostShare(
+    on way: [FileID], after skipped: Int = 0, binding generation: Generation?, _ edit: inout Edit
+  ) async throws(FilesystemError) -> Share? {
+    for index in way.indices.dropFirst(skipped).reversed() where way[index] != .rootDirectory {
+      let directory: FileID = way[index]
+      let isBinding: Bool = directory.generation == generation
+      // The parent cluster may be unreachable. The copies below include the home.
+      if index == 0, !isBinding { break }
+      guard let record = try await edit.originalRecord(directory) else { throw .keyOutdated(directory) }
+      if isBinding {
+        _ = try await edit.requireUnchanged(directory)
+        if index > 0, way[index - 1].generation == generation, record.links.part.parents != [way[index - 1]] {
+          throw .keyOutdated(directory)
+        }
+      }
+      if let share = record.attributes.part.share { return share }
+    }
+    return skipped > 0 ? nil : edit.filesystem.ancestors.records.compactMap(\.attributes.part.share).first
+  }
+}
