@@ -134,7 +134,7 @@ struct Setup: AsyncParsableCommand {
       Add a machine:       btrpc process invite /node2
       Add a person:        btrpc user invite /ann
       Restore a file:      btrpc versions PATH    (kept for \(NodeSetup.trashDays) days; see 'btrpc help trash')
-      Let strangers read:  btrpc chmod o=rx /    (until then, callers without a credential are refused)
+      Share a folder:      btrpc share add FOLDER /ann    (for outsiders, see 'btrpc help share link')
       By hand, this was:   \(Self.command(words + names))
       """)
   }

@@ -42,7 +42,7 @@ struct Btrpc: AsyncParsableCommand {
         ]),
       CommandGroup(
         name: "Keys and permissions",
-        subcommands: [Grant.self, Revoke.self, Rekey.self]),
+        subcommands: [ShareCommand.self, AccessCommand.self, Grant.self, Revoke.self, Rekey.self]),
       CommandGroup(
         name: "Domain",
         subcommands: [

@@ -43,6 +43,8 @@ package struct FileJSON: Encodable {
   var isCutOff: Bool?
   /// How long removed files are kept, in seconds; 0 if they are not kept. Nil without a setting of the directory's own.
   var trashSeconds: UInt32?
+  /// Nil unless this very directory is shared.
+  var share: ShareJSON?
 
   package init(path: String? = nil, name: String? = nil, info: FileInfo, target: String? = nil) {
     self.path = path
@@ -68,6 +70,7 @@ package struct FileJSON: Encodable {
     self.readcaps = info.readcaps.isEmpty ? nil : info.readcaps
     self.isCutOff = info.isCutOff ? true : nil
     if case .kept(let seconds) = info.trash { self.trashSeconds = seconds }
+    self.share = info.share.map(ShareJSON.init)
     self.target = target
   }
 
@@ -109,6 +112,7 @@ extension FileInfo {
       ["owner:", self.owner],
       ["group:", self.group],
     ]
+    if let share { rows.append(["share:", Terminal.escaped(ShareJSON(share).text)]) }
     for entry in self.access {
       let bits = Format.mode(FileMode(rawValue: UInt16(entry.permission)), .file).suffix(3)
       rows.append(["access:", "\(bits) \(entry.isGroup ? "group" : "principal") \(entry.path)"])

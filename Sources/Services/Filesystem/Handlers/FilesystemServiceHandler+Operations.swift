@@ -58,6 +58,9 @@ extension FilesystemServiceHandler {
     if request.hasLease, !request.follow, request.openFile.isEmpty {
       return try await self.performCall(request, context, self.statWithLease(_:_:))
     }
+    if request.withAccess, !request.hasKnown, !request.hasLease, request.openFile.isEmpty {
+      return try await self.performCall(request, context, AccessDescriptions(core: self.filesystem).stat(_:_:))
+    }
     let info = try await self.performCall(request, context, self.stat(_:_:))
     return .with { $0.info = info.message }
   }

@@ -95,8 +95,14 @@ package struct Diagnosis: Sendable {
       ("clusters.md#add-a-process", self.awaitingMembership(facts)),
       ("firewalls.md", self.relayedProcesses(facts)),
       ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
+      ("security.md#what-to-do", facts.isOpenToAnonymous ? [self.anonymousReaders] : []),
     ]
   }
+
+  /// Only a remark, because a domain may be public on purpose.
+  private static let anonymousReaders: Finding = Finding(
+    .info, ["/"], "anonymous callers can read /, and all files with default modes outside closed and shared folders",
+    "shut them out, unless the domain is meant to be public", "btrpc chmod o= /")
 
   /// The diagnosis if the profile cannot be used.
   package init(_ error: ProfileError) {

@@ -79,8 +79,10 @@ package struct DomainExamination: Sendable {
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
     async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
+    async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
+    facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions

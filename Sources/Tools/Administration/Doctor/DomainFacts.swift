@@ -81,6 +81,8 @@ package struct DomainFacts: Sendable {
   package var backups: [BackupPlan]?
   /// Why the domain's DNS name cannot be used; nil if it can be, or if a process answers without it.
   package var dnsProblem: String?
+  /// Whether callers without a credential may enter `/`.
+  package var isOpenToAnonymous: Bool = false
 
   package init(now: Timestamp, release: String, processes: [Process]) {
     self.now = now

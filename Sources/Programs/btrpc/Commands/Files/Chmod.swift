@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -33,6 +34,10 @@ struct Chmod: ClientCommand {
     let mode = self.mode
     try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
       AttributeChanges(mode: mode.applied(to: $0.mode, isDirectory: $0.type == .directory))
+    }
+    // Each check costs a call, and a long list usually names files of one directory.
+    for path in self.paths.prefix(8).map(\.text) {
+      for warning in await AccessAdvice(client).afterModeChange(path) { CommandOutput.printNote(warning, about: path) }
     }
   }
 }

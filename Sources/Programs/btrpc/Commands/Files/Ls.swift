@@ -114,8 +114,8 @@ struct Ls: ClientCommand {
         return [Format.mode(0, row.entry.type).prefix(1) + "?????????", "?", "?", "?", "?", "?", name]
       }
       return [
-        Format.mode(info.mode, info.type, hasAccessList: !info.access.isEmpty), "\(info.linkCount)", info.owner,
-        info.group, Format.size(info.size), Format.time(info.modified), name,
+        Format.mode(info.mode, info.type, hasAccessList: !info.access.isEmpty || info.share != nil),
+        "\(info.linkCount)", info.owner, info.group, Format.size(info.size), Format.time(info.modified), name,
       ]
     }
     return Format.table(cells, right: [1, 4])

@@ -33,6 +33,10 @@ struct Stat: ClientCommand {
           results.append(FileJSON(path: path.text, info: info, target: target))
         } else {
           for line in info.lines(path.text, target) { try CommandOutput.printLine(line) }
+          if info.share == nil, info.sharePermission != nil {
+            CommandOutput.printNote(
+              "a share decides access here, not owner and mode; see 'btrpc access'", about: path.text)
+          }
         }
         if info.isStale { CommandOutput.noteStale(path.text) }
       }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -41,6 +42,9 @@ struct Grant: ClientCommand {
       The permission replaces the principal's existing entry in the access list. With --key, the principal also gets \
       the key, encrypted for it alone. It can then fetch the file, or everything below the directory, from any process \
       that stores the data, and decrypt it on its own machine (see 'btrpc cat --sealed').
+
+      A permission for a directory does not apply to the files in it. To let people work on each other's files, use \
+      'btrpc share add'.
 
       With --parent, a directory that was cut off from its parent directory is joined to it again. For this, a process \
       of the parent directory must have been granted the key.
@@ -102,8 +106,12 @@ struct Grant: ClientCommand {
       } else {
         bits = try await client.stat(path).type == .directory ? 5 : 4
       }
-      return try await client.grant(
+      let info: FileInfo = try await client.grant(
         path, to: principal.text, isGroup: self.group, permission: bits, withKey: self.key)
+      let warnings: [String] = await AccessAdvice(client).afterGrant(
+        path, to: principal.text, isGroup: self.group, permission: bits)
+      for warning in warnings { CommandOutput.printNote(warning, about: path) }
+      return info
     }
     if self.options.json { try JSONOutput.print(FileJSON(path: path, info: info)) }
   }
@@ -127,7 +135,8 @@ struct Revoke: ClientCommand {
     discussion: """
       If the principal had the key, the file or directory gets a new one. The old key cannot decrypt anything that is \
       written from now on, there and below. Existing data is encrypted again in the background; see 'btrpc tasks'. \
-      Data that the principal has already read or copied cannot be taken back.
+      Data that the principal has already read or copied cannot be taken back. The command warns about access that \
+      remains, such as ownership of files inside.
 
       With --parent, a directory is cut off from its parent directory: the key is no longer stored there, and the \
       processes of the directories above cannot read the directory. Another principal must have been granted the key \
@@ -177,9 +186,13 @@ struct Revoke: ClientCommand {
       if self.options.json { try JSONOutput.print(ChangedFileJSON(file: FileJSON(path: path, info: info))) }
       return
     }
+    let advice: AccessAdvice = AccessAdvice(client)
+    let before: FileInfo? = await advice.beforeRevoke(path)
     let (info, task) = try await Self.explainingLastKeyRefusal(path) {
       try await client.revoke(path, from: principal.text, isGroup: self.group)
     }
+    let warnings: [String] = await advice.afterRevoke(path, from: principal.text, isGroup: self.group, before: before)
+    for warning in warnings { CommandOutput.printNote(warning, about: path) }
     try await self.taskWaitFlags.waitOrReport(task, of: path, client, json: self.options.json) {
       ChangedFileJSON(file: FileJSON(path: path, info: info), task: $0)
     }

@@ -39,6 +39,7 @@ struct InviteOptions: ParsableArguments {
   private struct Joined: Encodable {
     var joined: String
     var kind: String
+    var folder: String?
   }
 
   /// Prints a code, and waits until the invited person or process has joined.
@@ -46,7 +47,7 @@ struct InviteOptions: ParsableArguments {
   /// - Parameter command: the command to run on the other machine.
   func invite(
     _ kind: CredentialKind, at path: RemotePath, typedAt command: String, _ client: Client, json: Bool,
-    device: DeviceClaim? = nil
+    device: DeviceClaim? = nil, makesFolder: Bool = false
   ) async throws -> JoinPackage {
     var terms = InvitationTerms(
       kind, at: path.text, lifetime: .seconds(self.minutes * 60), credentialLifetime: self.terms.lifetime,
@@ -74,9 +75,11 @@ struct InviteOptions: ParsableArguments {
       }
     }
     self.terms.warnOfReplacement(about: path)
+    let folder: String? = makesFolder ? await PrivateFolder(person: package.path).create(client) : nil
     if json {
       let name = if case .user = kind { "user" } else { "process" }
-      try CommandOutput.write(try JSONOutput.text(Joined(joined: package.path, kind: name), pretty: false) + "\n")
+      try CommandOutput.write(
+        try JSONOutput.text(Joined(joined: package.path, kind: name, folder: folder), pretty: false) + "\n")
     } else {
       try CommandOutput.printLine("\(package.path) has joined")
     }
@@ -148,6 +151,8 @@ struct UserInvite: ClientCommand {
       keys of the profile's authority do not leave it. Ctrl-C withdraws the code. With --json, the code and the result \
       are printed on one line each.
 
+      The person gets a private folder beside the credential, such as /ann-files.
+
       With --device, the other machine becomes a further device of a person who has joined already.
 
       EXAMPLES:
@@ -161,26 +166,18 @@ struct UserInvite: ClientCommand {
 
   @OptionGroup var device: DeviceOption
 
+  @Flag(help: "Do not make a private folder for the person.")
+  var noFolder: Bool = false
+
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
   func run(_ client: Client) async throws {
     let target: DeviceOption.Target = try await self.device.target(for: self.path, self.invitation.terms, client)
     let package = try await self.invitation.invite(
-      .user, at: target.path, typedAt: "btrpc setup", client, json: self.options.json, device: target.claim)
+      .user, at: target.path, typedAt: "btrpc setup", client, json: self.options.json, device: target.claim,
+      makesFolder: target.claim == nil && !self.noFolder)
     target.warnOfRemovedDevices(after: package)
-    if target.claim != nil { return }
-    if self.options.json { return }
-    try CommandOutput.flush()
-    // New users cannot store anything without a directory of their own. Only print the commands for it: just the owner
-    // of `/` may run them.
-    let directory = "\(package.path)-files"
-    let profile = self.options.profile.map { ["--profile", $0] } ?? []
-    let commands = [["mkdir", directory], ["chown", package.path, directory]]
-      .map { (["btrpc"] + profile + $0).map(ShellWord.quoted).joined(separator: " ") }
-    CommandOutput.printError(
-      Terminal.escaped(
-        "btrpc: the owner of / can give \(package.path) a directory: \(commands.joined(separator: " && "))"))
   }
 }
 

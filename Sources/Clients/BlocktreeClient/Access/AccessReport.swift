@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import Inodes
+internal import Trust
+
+/// The callers that can read and write a file, and the reasons. It applies `PathAccess`, as the services do.
+package struct AccessReport: Sendable {
+  package struct SharedFolder: Hashable, Sendable, Encodable {
+    package var path: String
+    package var manager: String
+    package var writers: [String]
+    package var readers: [String]
+  }
+
+  private typealias Subject = Trust.AccessEntry.Subject
+
+  package private(set) var info: FileInfo
+  /// The path in the domain, without symbolic links if the caller may know where they lead.
+  package var path: String { self.treePath.description }
+  /// For a directory: whether the caller may add files. False in the report of an ``entry(_:_:)``.
+  package private(set) var callerMayWrite: Bool
+  /// Whether the caller may change the access list. False in the report of an ``entry(_:_:)``.
+  package private(set) var callerMayManage: Bool
+  /// The owner of `/`, who can change all permissions; nil if unknown.
+  package let rootOwner: String?
+  /// Whether the file may have names in other directories that the report does not cover.
+  package private(set) var omitsNames: Bool
+
+  private var treePath: TreePath
+  private var file: DescribedAttributes
+  private var audience: Audience
+  /// The audience of the files in this directory.
+  private var inside: Audience?
+  private var otherNames: [Audience]
+  private let processes: Set<String>
+
+  init(_ info: FileInfo, at path: TreePath, _ context: Blocktree_V1_AccessContext) throws(BlocktreeError) {
+    guard let file = DescribedAttributes(info), let audience = try? Audience(context.audience),
+      context.otherNames.count <= 64, let others = try? context.otherNames.map({ try Audience($0) })
+    else { throw .malformedAnswer("access") }
+    (self.info, self.file, self.audience, self.otherNames) = (info, file, audience, others)
+    self.treePath = (try? TreePath(parsing: context.path)) ?? path
+    (self.callerMayWrite, self.callerMayManage) = (context.callerMayWrite, context.callerMayManage)
+    self.rootOwner = context.rootOwner.isEmpty ? nil : context.rootOwner
+    (self.omitsNames, self.processes) = (context.omitsNames, Set(context.processes))
+    self.enterDirectory()
+  }
+
+  private mutating func enterDirectory() {
+    self.inside = self.info.type == .directory ? self.audience : nil
+    self.inside?.enter(self.file, isCutOff: self.info.isCutOff)
+  }
+
+  /// The report for an entry of this directory, made without a call. It does not cover the entry's other names.
+  package func entry(_ name: String, _ info: FileInfo) -> AccessReport? {
+    guard let inside = self.inside, let file = DescribedAttributes(info), let path = try? self.treePath.appending(name)
+    else { return nil }
+    var report: AccessReport = self
+    (report.info, report.file, report.treePath, report.audience) = (info, file, path, inside)
+    (report.callerMayWrite, report.callerMayManage) = (false, false)
+    report.omitsNames = info.type != .directory && info.linkCount > 1
+    report.enterDirectory()
+    return report
+  }
+
+  /// Whether a share decides about the file, even one that the caller may not see.
+  package var isShared: Bool { self.file.share != nil || self.audience.share != nil }
+
+  /// Whether the report covers all directories above the file's names.
+  package var coversDirectories: Bool { !self.audience.isPartial && !self.otherNames.contains(where: \.isPartial) }
+
+  /// The share that decides about the file, if the caller may see it.
+  package var sharedFolder: SharedFolder? {
+    guard let share = self.file.share ?? self.audience.share, share != PathAccess.unknown.share else { return nil }
+    return SharedFolder(
+      path: self.sharePath ?? self.path, manager: share.manager.description,
+      writers: share.members.filter(\.mayWrite).map(\.person.description),
+      readers: share.members.filter { !$0.mayWrite }.map(\.person.description))
+  }
+
+  /// All callers with access, and the exceptions to groups. People whose group says it all are left out.
+  package var holders: [AccessHolder] {
+    var subjects: Set<Subject> = Set(Audience.subjects(of: self.file) + [.group(.root)])
+    for audience in [self.audience] + self.otherNames {
+      subjects.formUnion(audience.passage.keys)
+      var people: [TreePath] = Array(audience.keyHolders.keys)
+      if let share = self.file.share ?? audience.share { people += [share.manager] + share.members.map(\.person) }
+      subjects.formUnion(people.map { .principal($0) })
+    }
+    let all: [Subject: AccessHolder] = subjects.reduce(into: [:]) { $0[$1] = self.holder($1) }
+    let groups: [Subject] = subjects.filter { $0 == .group($0.path) }
+    var holders: [AccessHolder] = [self.holder(nil)].filter(\.hasAccess)
+    for (subject, holder) in all {
+      let group: AccessHolder? = Audience.group(around: subject, among: groups).flatMap { all[$0] }
+      let differs: Bool = group.map { $0.rights != holder.rights && !holder.isSystem } ?? false
+      if differs || !holder.reasons.allSatisfy({ group?.reasons.contains($0) == true }) { holders.append(holder) }
+    }
+    return AccessHolder.Kind.allCases.flatMap { kind in holders.filter { $0.kind == kind }.sorted { $0.path < $1.path }
+    }
+  }
+
+  /// The access of one person or group; nil for an invalid path.
+  package func holder(at path: String, isGroup: Bool = false) -> AccessHolder? {
+    (try? TreePath(parsing: path)).map { self.holder(isGroup ? .group($0) : .principal($0)) }
+  }
+
+  package var anonymous: AccessHolder { self.holder(nil) }
+
+  /// Sentences about the access that ``holders`` does not show.
+  package var notes: [String] {
+    var notes: [String] = []
+    if !self.coversDirectories {
+      notes.append("More people may have access: not all directories above could be examined for you.")
+    }
+    if self.omitsNames { notes.append("More people may have access through other names of this file (hard links).") }
+    if self.info.type == .directory {
+      notes.append(
+        self.isShared
+          ? "Grants on single files inside, and shared folders inside, can give more people access."
+          : "The files inside have their own permissions. Their owners and grantees need no access to this directory.")
+    }
+    if let owner = self.rootOwner { notes.append("\(owner) owns /, and can change all permissions.") }
+    return notes
+  }
+
+  /// The people who can read, in a few words.
+  package var readersText: String {
+    if self.anonymous.mayRead { return "everybody" }
+    var readers: [AccessHolder] = self.holders.filter { $0.mayRead && !$0.isSystem }
+    if let all = readers.first(where: { $0.kind == .group && $0.path == "/" }) { readers = [all] }
+    var words: [String] = readers.prefix(4).map(\.who)
+    if readers.count > words.count { words.append("\(readers.count - words.count) more") }
+    if self.omitsNames || !self.coversDirectories { words.append("possibly others") }
+    return words.isEmpty ? "no person" : words.joined(separator: ", ")
+  }
+
+  private var sharePath: String? { self.file.share != nil ? self.path : self.directory(at: self.audience.shareDepth) }
+
+  private func directory(at depth: Int) -> String? {
+    self.rootOwner == nil ? nil : self.treePath.prefix(depth: depth)?.description
+  }
+
+  /// - Parameter subject: nil for anonymous callers.
+  private func holder(_ subject: Subject?) -> AccessHolder {
+    var holder: AccessHolder = self.holder(subject, in: self.audience)
+    for audience in self.otherNames {
+      let other: AccessHolder = self.holder(subject, in: audience)
+      guard other.mayRead && !holder.mayRead || other.mayWrite && !holder.mayWrite else { continue }
+      (holder.mayRead, holder.mayWrite) = (holder.mayRead || other.mayRead, holder.mayWrite || other.mayWrite)
+      if !holder.has(.otherName) { holder.reasons.append(.init(cause: .otherName)) }
+    }
+    return holder
+  }
+
+  private func holder(_ subject: Subject?, in audience: Audience) -> AccessHolder {
+    let kind: AccessHolder.Kind =
+      switch subject {
+      case nil: .anonymous
+      case .group: .group
+      case .principal(let path): path.isRoot ? .root : self.processes.contains(path.description) ? .process : .person
+      }
+    var holder: AccessHolder = AccessHolder(kind: kind, path: subject?.path.description ?? "")
+    let caller: CallerIdentity =
+      subject.map { holder.isSystem ? .process($0.path) : Audience.caller(for: $0) } ?? .anonymous
+    let access: PathAccess = audience.access(of: subject)
+    let isDirectory: Bool = self.file.type == .directory
+    if kind != .root {
+      holder.mayRead = access.permits(.read, by: self.file, for: caller)
+      holder.mayWrite = access.permits(isDirectory ? [.write, .execute] : .write, by: self.file, for: caller)
+      holder.mayEnter = isDirectory && access.entering(self.file, for: caller).isOpen
+      holder.reasons = self.reasons(of: holder, caller, access)
+    }
+    if !self.info.isCutOff, let depth = caller.path.flatMap({ audience.keyHolders[$0] }) {
+      holder.reasons.append(.init(cause: .key, path: self.directory(at: depth)))
+    }
+    if access.holdsKey(of: self.file, caller) { holder.reasons.append(.init(cause: .key, path: self.path)) }
+    if holder.has(.key) { holder.mayRead = true }
+    return holder
+  }
+
+  private func reasons(of holder: AccessHolder, _ caller: CallerIdentity, _ access: PathAccess) -> [AccessHolder.Reason]
+  {
+    if let share = access.share(of: self.file) {
+      let role: Share.Role? = share.role(of: caller)
+      let isGranted: Bool = role == nil ? holder.hasAccess : role == .reader && holder.mayWrite
+      return (role == nil ? [] : [.init(cause: .share, path: self.sharePath)])
+        + (isGranted ? [.init(cause: .list)] : [])
+    }
+    // An owner without permissions can set the mode.
+    if access.hasOwnerRights(for: self.file, caller) { return [.init(cause: .ownership)] }
+    guard holder.hasAccess else { return [] }
+    let isListed: Bool = self.file.rules.entries.contains { entry in
+      guard let path = caller.path, !entry.permission.isEmpty else { return false }
+      if case .group(let group) = entry.subject { return group.isAncestor(of: path) }
+      return entry.subject == .principal(path)
+    }
+    return [.init(cause: isListed ? .list : .mode)]
+  }
+}

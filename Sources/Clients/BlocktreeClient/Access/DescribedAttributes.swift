@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+/// A file's description in the form that `PathAccess` takes.
+struct DescribedAttributes: AccessAttributes, Sendable {
+  let type: Inodes.FileType
+  let rules: AccessRules
+  let share: Share?
+  let readcapHolders: [TreePath]
+
+  /// Nil if the process described the file with invalid values.
+  init?(_ info: FileInfo) {
+    guard let rules = AccessRules(info) else { return nil }
+    self.type = info.type == .directory ? .directory : .file
+    self.rules = rules
+    do {
+      self.share = try info.share.map { try Share($0.message) }
+      self.readcapHolders = try info.readcaps.map { try TreePath(parsing: $0) }
+    } catch {
+      return nil
+    }
+  }
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import Trees
+
+/// The folder in which an invited person can store files at once.
+struct PrivateFolder {
+  let person: String
+  var path: String { "\(self.person)-files" }
+
+  /// Creates the folder, and prints the result on standard error. Never changes an existing folder.
+  ///
+  /// - Returns: the path, if the person has the folder now.
+  func create(_ client: Client) async -> String? {
+    do {
+      if let info = try? await client.stat(self.path, followsLink: false) {
+        if info.type == .directory, info.owner == self.person { return self.path }
+        CommandOutput.printNote("\(self.person) got no private folder, as \(self.path) exists already")
+        return nil
+      }
+      let made: FileInfo = try await client.makeDirectory(self.path, mode: 0o700)
+      do {
+        // Files inherit the group, and any group but `/` reaches its files even in a closed directory.
+        try await client.setAttributes(self.path, AttributeChanges(owner: self.person, group: "/"), followsLink: false)
+      } catch {
+        try? await client.remove(self.path, ifStill: made.id, version: made.version)
+        throw error
+      }
+      CommandOutput.printNote("\(self.person) has the private folder \(self.path)")
+      return self.path
+    } catch {
+      let (folder, owner): (String, String) = (ShellWord.quoted(self.path), ShellWord.quoted("\(self.person):/"))
+      CommandOutput.printNote("\(self.person) got no private folder: \(ErrorText.sentence(for: error))")
+      CommandOutput.printNote(
+        "the owner of / can make one: btrpc mkdir -m 0700 \(folder) && btrpc chown \(owner) \(folder)")
+      return nil
+    }
+  }
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Administration
+internal import ArgumentParser
+internal import BlocktreeClient
+internal import Trees
+
+/// `btrpc access`
+struct AccessCommand: ClientCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "access",
+    abstract: "Show who can read and write a file or directory, and why.",
+    discussion: """
+      The reasons are ownership, mode, access list, share, key, link, and another name of the file. The directories \
+      above count, too. A person without a line has the access of the innermost listed group. For a directory in a \
+      shared folder, the files inside that give further access are listed.
+
+      EXAMPLES:
+        btrpc access /team/plan.txt
+        btrpc --json access /team | jq -r '.holders[] | select(.mayWrite).path'
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @Argument(help: "A file or directory.", completion: RemotePath.completion, transform: RemotePath.parse)
+  var path: RemotePath
+
+  func run(_ client: Client) async throws {
+    let report: AccessReport = try await withErrorPath(self.path.text) { try await client.access(to: self.path.text) }
+    var table: AccessTable = await AccessTable(report, client, AccessSearch(client, timeLimit: .seconds(60)))
+    table.notes += report.notes
+    if self.options.json {
+      try JSONOutput.print(table)
+    } else {
+      for line in table.lines { try CommandOutput.printLine(line) }
+    }
+    if report.info.isStale { CommandOutput.noteStale(self.path.text) }
+  }
+}

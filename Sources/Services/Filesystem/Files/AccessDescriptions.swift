@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+internal import Inodes
+internal import Sectors
+internal import SwiftProtobuf
+internal import Trust
+
+/// Describes how the directories above a file affect access to it. A client cannot find that out by itself, because
+/// these directories may be closed to it.
+struct AccessDescriptions: Sendable {
+  private static let otherNamesMax: Int = 16
+  private static let otherNamesByteCountMax: Int = 256 << 10
+
+  let core: Filesystem
+
+  func stat(
+    _ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_StatResponse {
+    let path: TreePath = try TreePath(request: request.path)
+    return try await self.core.retryingPathLookup { () throws(FilesystemError) -> Blocktree_V1_StatResponse? in
+      guard let file = try await self.core.attemptFileLookup(path, for: caller, follow: request.follow) else {
+        return nil
+      }
+      let record: InodeRecord = file.known.record
+      try self.core.requirePermission([], of: record, at: file.place, for: caller)
+      var way: [InodeRecord] = self.core.ancestors.ancestorRecords?.reversed() ?? []
+      for directory in file.place.way where directory.fileID != record.fileID {
+        guard let found = try await self.core.newestVersionOrStaleHome(directory) else { return nil }
+        way.append(found.known.record)
+      }
+      var info: FileInfo = self.core.info(of: record, key: file.state.key)
+      info.isStale = file.isStale
+      let access: Blocktree_V1_AccessContext = try await self.context(of: record, at: file.place, way, for: caller)
+      return .with { ($0.info, $0.access) = (info.message, access) }
+    }
+  }
+
+  /// - Parameter way: the directories from the root to the file's parent.
+  private func context(
+    of record: InodeRecord, at place: ResolvedPath, _ way: [InodeRecord], for caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_AccessContext {
+    let file: AttributesPart = record.attributes.part
+    var context: Blocktree_V1_AccessContext = Blocktree_V1_AccessContext()
+    context.callerMayWrite =
+      self.core.permits(file.type == .directory ? [.write, .execute] : .write, of: record, at: place, for: caller)
+      && (file.type != .directory || place.access.entering(file, for: caller).isOpen)
+    context.callerMayManage =
+      try await self.core.ownsRootDirectory(caller) || place.access.hasOwnerRights(for: file, caller)
+
+    var audience: Audience = file.share == nil ? Self.audience(way) : Self.audience(way).withKeysOnly
+    if context.callerMayManage || place.access.share(of: file)?.role(of: caller) != nil
+      || Self.isVisible(way, to: caller)
+    {
+      context.path = place.path.description
+      context.rootOwner = (way.first ?? record).attributes.part.rules.owner.description
+    } else {
+      audience = audience.limited(to: caller, isOpen: place.access.isOpen)
+    }
+    context.audience = audience.message
+    var holders: Set<TreePath> = Set(audience.keyHolders.keys).union(file.readcapHolders)
+
+    let parents: [FileID] = Set(record.links.part.parents).filter { $0 != way.last?.fileID }.sorted()
+    if file.type != .directory, !parents.isEmpty {
+      var byteCount: Int = 0
+      for parent in parents.prefix(context.callerMayManage ? Self.otherNamesMax : 0) {
+        guard let other = await self.way(to: parent, joining: way).map(Self.audience) else { continue }
+        let bytes: [UInt8] = (try? other.message.serializedBytes()) ?? []
+        byteCount += bytes.count
+        if byteCount > Self.otherNamesByteCountMax { break }
+        context.otherNames.append(other.message)
+        holders.formUnion(other.keyHolders.keys)
+      }
+      context.omitsNames = context.otherNames.count < parents.count
+    }
+    context.processes = await self.processes(among: holders).map(\.description)
+    return context
+  }
+
+  private static func audience(_ way: [InodeRecord]) -> Audience {
+    way.reduce(into: Audience()) { $0.enter($1.attributes.part, isCutOff: $1.attributes.part.isCutOff) }
+  }
+
+  /// Whether the caller could get the attributes of all these directories with `stat`.
+  private static func isVisible(_ way: [InodeRecord], to caller: CallerIdentity) -> Bool {
+    var (access, holdsKey): (PathAccess, Bool) = (.open, false)
+    for directory in way.lazy.map(\.attributes.part) {
+      holdsKey = holdsKey && !directory.isCutOff || access.holdsKey(of: directory, caller)
+      guard holdsKey || access.reveals(directory, to: caller) else { return false }
+      access = access.entering(directory, for: caller)
+    }
+    return true
+  }
+
+  /// The directories from the root to another directory; nil if one of them cannot be read.
+  private func way(to directory: FileID, joining known: [InodeRecord]) async -> [InodeRecord]? {
+    var below: [InodeRecord] = []
+    var next: FileID? = directory
+    while let file = next, below.count < TreePath.byteCountMax / 2 {
+      if let index = known.firstIndex(where: { $0.fileID == file }) { return Array(known[...index]) + below.reversed() }
+      guard let record = try? await self.core.newestRecord(file) else { return nil }
+      below.append(record)
+      next = record.links.part.parents.first
+    }
+    return nil
+  }
+
+  /// The key holders that this process knows to be processes.
+  private func processes(among holders: Set<TreePath>) async -> [TreePath] {
+    var known: [KnownProcess] = self.core.remoteLookups.parent()?.processes ?? []
+    known += await self.core.processes(in: self.core.home.path, self.core.home.fileID)
+    return holders.sorted().filter { holder in
+      known.contains { $0.path == holder }
+        || self.core.member?.credentials.entry(holder)?.credential.claims.services.isEmpty == false
+    }
+  }
+}

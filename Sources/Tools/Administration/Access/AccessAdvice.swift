@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeClient
+internal import Trees
+
+/// Warns if a change of permissions does less than it seems to. Call it after the change.
+///
+/// Each warning is a clause about the changed path. A failed check becomes a warning, because the change has succeeded.
+package struct AccessAdvice: Sendable {
+  private static let linesMax: Int = 10
+  private static let timeout: Duration = .seconds(5)
+
+  private var client: Client
+
+  package init(_ client: Client) {
+    self.client = client
+    self.client.timeout = min(client.timeout ?? Self.timeout, Self.timeout)
+  }
+
+  /// - Parameter permission: 4 read, 2 write, 1 execute.
+  package func afterGrant(_ path: String, to name: String, isGroup: Bool, permission: UInt8) async -> [String] {
+    await self.checking(path) { report in
+      let name: String = RemotePath(text: name).pathInDomain
+      let hasKey: Bool = !isGroup && report.info.readcaps.contains(name)
+      if !hasKey, let problem = await self.problem(withName: name, isGroup: isGroup) {
+        return ["\(problem); the grant has no effect now, but stays in the access list until you revoke it"]
+      }
+      guard let holder = report.holder(at: name, isGroup: isGroup) else { return [] }
+      let (reads, writes): (Bool, Bool) = (permission & 4 != 0, permission & 2 != 0)
+      if hasKey, !writes { return [] }
+      if holder.mayWrite, !writes { return [Self.stillCan(holder)] }
+      if !isGroup, report.info.owner == name {
+        return [
+          "the grant has no effect, as \(name) is the owner; use 'btrpc \(report.isShared ? "share add" : "chmod")'"
+        ]
+      }
+      let isDirectory: Bool = report.info.type == .directory
+      if isDirectory, permission & 1 == 0, !holder.mayEnter {
+        return ["without x, \(holder.who) cannot open or add files here; grant \(writes ? "rwx" : "rx")"]
+      }
+      if reads && !holder.mayRead || writes && !holder.mayWrite {
+        return ["the grant has no effect inside a shared or closed directory; grant to single people instead"]
+      }
+      guard isDirectory, !holder.mayEnter, report.coversDirectories else { return [] }
+      return ["\(holder.who) cannot open or add files here, as a directory above is closed; use 'btrpc share add'"]
+    }
+  }
+
+  /// The file before a revocation. A failure must not prevent the revocation, which another cluster may serve.
+  package func beforeRevoke(_ path: String) async -> FileInfo? { try? await self.client.stat(path) }
+
+  /// - Parameter before: the file before the change, if known.
+  package func afterRevoke(_ path: String, from name: String, isGroup: Bool, before: FileInfo?) async -> [String] {
+    await self.checking(path) { report in
+      let name: String = RemotePath(text: name).pathInDomain
+      let problem: String? = await self.problem(withName: name, isGroup: isGroup)
+      var warnings: [String] = []
+      if let before, before.access == report.info.access, Set(before.readcaps) == Set(report.info.readcaps) {
+        let listed: [String] = before.access.map { ($0.isGroup ? "the group " : "") + $0.path }
+        warnings.append(
+          "nothing was revoked, as \(problem ?? "\(name) has no grant here")"
+            + (listed.isEmpty ? "" : "; the access list has \(Diagnosis.list(listed))"))
+      }
+      if let person = await self.person(ofDevice: name) {
+        return await warnings + self.remainingAccess(of: [person], isGroup: false, report)
+      }
+      return problem != nil ? warnings : await warnings + self.remainingAccess(of: [name], isGroup: isGroup, report)
+    }
+  }
+
+  package func afterModeChange(_ path: String) async -> [String] {
+    await self.checking(path) { report in
+      if report.isShared { return ["modes do not change access in a shared folder; see 'btrpc access'"] }
+      if report.path == "/", report.anonymous.mayEnter {
+        return ["anonymous callers can read every file that its mode and its directories leave open to others"]
+      }
+      guard report.info.mode.rawValue & 0o077 == 0 else { return [] }
+      let others: [AccessHolder] = report.holders.filter {
+        $0.hasAccess && !$0.isSystem && $0.path != report.info.owner && $0.path != report.rootOwner
+      }
+      return await Self.shortened(others.map(Self.stillCan)) + self.links(at: report)
+    }
+  }
+
+  /// The access to a shared folder that its share does not give.
+  package func afterSharing(_ path: String) async -> [String] {
+    await self.checking(path) { report in
+      let keys: [String] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
+        .map { "\($0.who) can also read everything here, by the \($0.why)" }
+      let search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
+      return await keys + Self.lines(search, "also") + self.links(at: report)
+    }
+  }
+
+  package func afterUnsharing(_ path: String, people: [String]) async -> [String] {
+    await self.checking(path) {
+      await self.remainingAccess(of: people.map { RemotePath(text: $0).pathInDomain }, isGroup: false, $0)
+    }
+  }
+
+  /// - Parameter people: the former members.
+  package func afterEndingShare(_ path: String, people: [String]) async -> [String] {
+    await self.checking(path) { report in
+      let rule: String =
+        report.isShared
+        ? "the share above decides from now on; its readers are \(report.readersText)"
+        : "owners and modes decide again, so all former members, even removed ones, reach the files that they own"
+      return await [rule] + self.remainingAccess(of: people, isGroup: false, report)
+    }
+  }
+
+  private func checking(_ path: String, _ check: (AccessReport) async -> [String]) async -> [String] {
+    do { return await check(try await self.client.access(to: path)) } catch {
+      return ["the change was made, but its effect could not be checked: \(ErrorText.sentence(for: error))"]
+    }
+  }
+
+  private func remainingAccess(of names: [String], isGroup: Bool, _ report: AccessReport) async -> [String] {
+    let holders: [AccessHolder] = names.compactMap { report.holder(at: $0, isGroup: isGroup) }
+    // The members of a group, or the devices of a person.
+    let related: [AccessHolder] = report.holders.filter { holder in
+      !holder.isSystem && holder.path != report.info.owner && holder.path != report.rootOwner
+        && names.contains { holder.path.hasPrefix($0 + (isGroup ? "/" : "@")) }
+    }
+    var remaining: [AccessHolder] = (holders + related).filter { !$0.reasons.isEmpty }
+    if remaining.isEmpty, report.anonymous.mayRead { remaining = [report.anonymous] }
+    var warnings: [String] = Self.shortened(remaining.map(Self.stillCan))
+    if remaining.contains(where: { $0.has(.share) }) {
+      warnings.append("'btrpc share remove' removes a person from a share")
+    }
+    if report.omitsNames || !report.coversDirectories { warnings.append("more access may remain; see 'btrpc access'") }
+    let search: AccessSearch.Result = await AccessSearch(self.client).remainingAccess(of: holders, below: report)
+    warnings += Self.lines(search, "still")
+    if search.findings.contains(where: { $0.holder.has(.ownership) }) {
+      warnings.append("owners reach their files in closed directories; 'btrpc share add' or 'btrpc chown -R' ends that")
+    }
+    return await warnings + self.links(at: report)
+  }
+
+  /// The reason why an entry of an access list applies to no caller; nil if it applies, or if that is unknown.
+  private func problem(withName name: String, isGroup: Bool) async -> String? {
+    do {
+      switch (try await self.client.stat(name, followsLink: false).type, isGroup) {
+      case (.directory, true): return nil
+      case (.credential, false):
+        return await self.person(ofDevice: name).map { "\(name) is a device, and acts as \($0)" }
+      case (.credential, true): return "\(name) is not a group (leave out --group)"
+      case (.directory, false): return "\(name) is a directory (add --group)"
+      default: return "\(name) is neither a person nor a group"
+      }
+    } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {
+      return "\(name) does not exist"
+    } catch {
+      return nil
+    }
+  }
+
+  private func person(ofDevice name: String) async -> String? {
+    guard name.contains("@"), let info = try? await self.client.stat(name), info.type == .credential else { return nil }
+    return try? await CredentialListing(self.client, .user).rows([(RemotePath(text: name), info.id)]).first?.person
+  }
+
+  private func links(at report: AccessReport) async -> [String] {
+    do {
+      return Self.shortened(
+        try await self.client.webLinks(around: report.path).filter(\.isUsable).map {
+          "a link by \($0.maker) opens \($0.path); to withdraw it: btrpc share unlink \($0.id)"
+        })
+    } catch {
+      return ["links were not checked: \(ErrorText.sentence(for: error))"]
+    }
+  }
+
+  private static func stillCan(_ holder: AccessHolder) -> String {
+    "\(holder.who) can still \(self.action(holder)) it (\(holder.why))"
+  }
+
+  private static func action(_ holder: AccessHolder) -> String { holder.hasAccess ? holder.rights : "set the mode of" }
+
+  /// One line for each holder and kind of access, with some of the files.
+  private static func lines(_ search: AccessSearch.Result, _ adverb: String) -> [String] {
+    let groups: [[String]: [AccessSearch.Finding]] = Dictionary(grouping: search.findings) {
+      ["\($0.holder.who) can \(adverb) \(self.action($0.holder))", "(\($0.holder.why))"]
+    }
+    let lines: [String] = groups.map { $0.key.joined(separator: " \(Diagnosis.list($0.value.map(\.path))) ") }
+    return self.shortened(lines.sorted())
+      + (search.isComplete ? [] : ["not all files inside were checked, so more access may remain"])
+  }
+
+  private static func shortened(_ lines: [String]) -> [String] {
+    lines.count <= self.linesMax
+      ? lines : lines.prefix(self.linesMax) + ["and \(lines.count - self.linesMax) more like these"]
+  }
+}
