@@ -46,6 +46,10 @@ package struct MountErrno: Error, Hashable, Sendable {
     if error.exceededSpaceLimit != nil { return EDQUOT }
     // With this error, programs such as `mv` copy the files instead.
     if error.isMoveBetweenSpaceLimits { return EXDEV }
+    // A copy belongs to the caller and has one name, so it needs no consent.
+    if error.reason == .shareRefused, ["CONSENT", "OTHER_NAMES", "SIZE"].contains(error.metadata["cause"]) {
+      return EXDEV
+    }
     if error.reason == .limitReached { return self.number(forLimit: error.metadata["limit"]) }
     // A newer release may have other reasons, but uses the same codes.
     return error.reason.flatMap { self.errnoByReason[$0] } ?? self.number(for: error.code)
@@ -96,7 +100,7 @@ package struct MountErrno: Error, Hashable, Sendable {
     (ENOTDIR, "NOT_DIRECTORY"),
     (ENOTEMPTY, "NOT_EMPTY"),
     (EOPNOTSUPP, "UNSUPPORTED_VERSION"),
-    (EPERM, "FORMER_PRINCIPAL"),
+    (EPERM, "FORMER_PRINCIPAL SHARE_REFUSED"),
     (ESTALE, "NO_SUCH_ACTOR VERSION_GONE WRONG_GENERATION"),
     // Programs then copy the file instead, so that the copy gets its own key.
     (EXDEV, "CROSS_GENERATION MORE_READERS"),

@@ -46,7 +46,8 @@ extension MountedTree {
       } catch let error as BlocktreeError where [.notFound, .notDirectory].contains(error.reason) {
         // The name was removed; see below.
       } catch let error as BlocktreeError where error.reason == .permissionDenied && self.isOpen(node) {
-        // The file can no longer be reached by its path.
+        // The file can no longer be reached by its path. In a share, that also ends the use of cached contents.
+        if self.state.withLock({ $0.files.latestInfo(node)?.sharePermission }) != nil { throw error }
         break
       }
       // Another client has removed or renamed the file.

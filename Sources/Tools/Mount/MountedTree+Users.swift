@@ -41,8 +41,10 @@ extension MountedTree {
     let kept = self.options.storesLocalOwners ? info.unix : nil
     var mode = kept?.mode ?? info.mode
     // A write clears the set-id bits only if the principal owns the file. Otherwise they would stay on a program that
-    // another user has changed, so they never take effect here.
-    if self.options.obeysSetID, info.type == .file, !self.options.ownership.isOwnedByProfile(info) {
+    // another user has changed, so they never take effect here. In a share, every writer can set them.
+    if self.options.obeysSetID, info.type == .file,
+      !self.options.ownership.isOwnedByProfile(info) || info.sharePermission != nil
+    {
       mode = mode.withoutEffectiveSetID
     }
     let type = info.type == .file ? kept?.kind.typeBits ?? info.type.typeBits : info.type.typeBits

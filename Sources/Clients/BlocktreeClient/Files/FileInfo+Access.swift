@@ -26,6 +26,15 @@ extension FileInfo {
     return FileMode(rawValue: self.mode.rawValue & 0o700 | all << 3 | all)
   }
 
+  /// The access list without entries that a share overrides. They would count again for another owner, or outside it.
+  package var effectiveAccessList: [AccessEntry] {
+    guard self.sharePermission != nil else { return self.access }
+    guard self.type != .directory else { return [] }
+    return self.access.filter {
+      $0.permission == 0 || !$0.path.utf8.elementsEqual(($0.isGroup ? "/" : self.owner).utf8)
+    }
+  }
+
   /// The changes that give the file a mode chosen by a local program; see `AccessRules.settingMode(_:)`.
   package func changes(toMode mode: FileMode) -> AttributeChanges {
     var changes = AttributeChanges(mode: mode)
@@ -56,7 +65,7 @@ extension FileInfo {
     var changes = AttributeChanges()
     if new.mode != rules.mode { changes.mode = FileMode(rawValue: new.mode.rawValue) }
     if new.group != rules.group { changes.group = new.group.description }
-    if new.entries != rules.entries { changes.access = former.access }
+    if new.entries != rules.entries { changes.access = former.effectiveAccessList }
     return changes == AttributeChanges() ? nil : changes
   }
 }

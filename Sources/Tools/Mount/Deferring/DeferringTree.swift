@@ -112,6 +112,7 @@ final class DeferringTree: DomainTree {
     else { return nil }
     var info: FileInfo = try await self.describe(path)
     guard self.ownership.isOwnedByProfile(info), info.mode.rawValue & 0o700 == 0o700, !changes.restricts(info),
+      info.share == nil, self.ownership.permitsProfile(.write, of: info),
       !info.mode.hasSetIDBit, info.unix?.mode?.hasSetIDBit != true, self.changes.add(changes, of: known.file, at: path)
     else { return nil }
     info.apply(changes)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
+private import Glibc
 internal import Trust
 
 /// A domain, accessed through its processes.
@@ -90,9 +91,25 @@ package struct ClientTree: DomainTree {
   // group and access list.
 
   package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
-    try await self.changeNames(path, newPath) {
-      _ = try await self.client.at(path, newPath)
-        .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
+    do {
+      try await self.changeNames(path, newPath) {
+        _ = try await self.client.at(path, newPath)
+          .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
+      }
+    } catch let error as BlocktreeError where MountErrno(error).errorNumber == EXDEV {
+      // The program would copy the tree instead, without its shares.
+      guard try await self.containsSharedFolder(path) else { throw error }
+      throw BlocktreeError(
+        code: .failedPrecondition, reason: .shareRefused,
+        message: "This move needs a copy, which would lose a folder's share. Use 'btrpc mv'.")
+    }
+  }
+
+  private func containsSharedFolder(_ path: PathAndFileID) async throws -> Bool {
+    let info: FileInfo = try await self.client.at(path).stat(path.description, followsLink: false)
+    guard info.type == .directory, info.share == nil, info.directoryCount != 0 else { return info.share != nil }
+    return try await self.client.shares().folders.contains {
+      (try? TreePath(parsing: $0.path)).map(path.path.isSameOrAncestor) ?? false
     }
   }
 

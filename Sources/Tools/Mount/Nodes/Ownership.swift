@@ -9,6 +9,9 @@ package import Trust
 /// for those that ``userIDs`` names. The group is that of the user if no other principal gets any permission by it.
 /// Each other group has its own number; see ``DomainGroupIDMap``.
 ///
+/// In a shared folder, all files that the principal may write are shown as the user's. Otherwise git, rsync and the
+/// kernel's check of sticky directories would refuse changes that the share permits.
+///
 /// These numbers are only shown to people and programs, because the process checks permissions, not the kernel. The
 /// exception is a mount that stores local owners: there, the kernel uses them for files without local attributes.
 package struct Ownership: Sendable {
@@ -32,6 +35,9 @@ package struct Ownership: Sendable {
 
   package func ownerIDs(of info: FileInfo) -> (uid: UInt32, gid: UInt32) {
     guard let rules = AccessRules(info) else { return (Self.nobody, Self.nobody) }
+    if info.sharePermission != nil, self.permitsProfile(.write, of: info), let person = self.profileIdentity.path {
+      return (self.userIDs[rules.owner] ?? self.userIDs[person] ?? self.uid, self.gid)
+    }
     let isOwn = rules.owner == self.profileIdentity.path
     return (self.userIDs[rules.owner] ?? (isOwn ? self.uid : Self.nobody), self.groupID(ofGroupIn: rules))
   }
@@ -51,6 +57,11 @@ package struct Ownership: Sendable {
 
   /// Whether the process would permit an access, judging by the file's description.
   package func permitsProfile(_ wanted: Permission, of info: FileInfo) -> Bool {
-    AccessRules(info)?.permits(wanted, caller: self.profileIdentity) ?? false
+    guard var permitted = info.sharePermission.map({ Permission(rawValue: $0) }) else {
+      return AccessRules(info)?.permits(wanted, caller: self.profileIdentity) ?? false
+    }
+    // The mode still says whether a file is a program.
+    if info.type != .directory, info.mode.rawValue & 0o111 == 0 { permitted.remove(.execute) }
+    return wanted.isSubset(of: permitted)
   }
 }

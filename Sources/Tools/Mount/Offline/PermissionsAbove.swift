@@ -11,6 +11,7 @@ struct PermissionsAbove: Sendable {
     let owner: String
     let group: String
     let access: [BlocktreeClient.AccessEntry]
+    let share: FolderShare?
   }
 
   /// By depth, for the directories that the user may see.
@@ -24,7 +25,8 @@ struct PermissionsAbove: Sendable {
     for directory in (0..<path.depth).compactMap(path.prefix(depth:)) {
       do {
         let info = try await tree.describe(PathAndFileID(directory))
-        self.rules[directory.depth] = Rules(mode: info.mode, owner: info.owner, group: info.group, access: info.access)
+        self.rules[directory.depth] = Rules(
+          mode: info.mode, owner: info.owner, group: info.group, access: info.access, share: info.share)
       } catch {
         if (error as? BlocktreeError)?.reason == .permissionDenied { self.rules[directory.depth] = nil }
       }

@@ -9,6 +9,7 @@ package import Trust
 /// A copy is never more accessible than the original, not even while it is being made. It keeps mode, group, access
 /// list and extended attributes. A moved file keeps its owner if the caller may give files away. All other copies
 /// belong to the caller. Directories keep their trash rule, and moved ones also the settings of ``MovedSettings``.
+/// For shared folders, see ``CopiedShares``.
 package struct CrossClusterMove: Sendable {
   let client: Client
   /// Whether existing files may be replaced.
@@ -71,7 +72,8 @@ package struct CrossClusterMove: Sendable {
   /// - Parameter rules: the rules for the copy of a file; nil for those of the original.
   func moveFile(_ source: RemotePath, to destination: RemotePath, rules: AccessRules?) async throws -> FileInfo {
     var copied: [CopiedOriginal] = []
-    let info = try await self.copy(source, to: destination, &copied, rules: rules)
+    let shares = try await CopiedShares(self.client, isMove: true, to: destination)
+    let info = try await self.copy(source, to: destination, &copied, shares, rules: rules)
     try await self.removeOriginals(copied)
     return info
   }
@@ -111,17 +113,18 @@ package struct CrossClusterMove: Sendable {
   package func copyOnly(_ source: RemotePath, to destination: RemotePath) async throws {
     // Do not give the copy to the owner of the original: it must belong to the caller.
     self.isOwnerChangeRefused.set()
-    _ = try await self.copy(source, to: destination)
+    _ = try await self.copy(source, to: destination, isMove: false)
   }
 
   private func copy(
-    _ source: RemotePath, to destination: RemotePath
+    _ source: RemotePath, to destination: RemotePath, isMove: Bool = true
   ) async throws -> (info: FileInfo, copied: [CopiedOriginal]) {
     if source.isSameOrAncestor(of: destination) { throw Self.moveIntoItselfError(source) }
     let original = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
     if original.type == .directory, await self.ancestors(of: destination).map(\.id).contains(original.id) {
       throw Self.moveIntoItselfError(source)
     }
+    let shares = try await CopiedShares(self.client, isMove: isMove, to: destination)
     var copied: [CopiedOriginal] = []
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.existingFile(destination) {
@@ -134,7 +137,7 @@ package struct CrossClusterMove: Sendable {
       info = try await withErrorPath(destination.text) {
         try await self.client.makeAndRename(destination, inheriting: self.inheritance) { beside in
           do {
-            return try await self.copy(source, to: beside, &copied)
+            return try await self.copy(source, to: beside, &copied, shares)
           } catch let failure as PathFailure where failure.path == beside.text {
             // The user does not know the temporary name.
             throw PathFailure(path: destination.text, error: failure.error)
@@ -142,7 +145,10 @@ package struct CrossClusterMove: Sendable {
         }
       }
     } else {
-      info = try await self.copy(source, to: destination, &copied)
+      info = try await self.copy(source, to: destination, &copied, shares)
+    }
+    if isMove, original.type != .symbolicLink, shares.leavesShares(original) {
+      self.note("\(destination): this has left its shared folder, and is private now; open it with 'btrpc chmod -R'")
     }
     return (info, copied)
   }
@@ -187,11 +193,12 @@ package struct CrossClusterMove: Sendable {
   ///
   /// - Parameter top: the new top directory, once it exists. If the copy meets it, the source contains the destination.
   private func copy(
-    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], top: FileID? = nil,
-    rules: AccessRules? = nil
+    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], _ shares: CopiedShares,
+    top: FileID? = nil, rules: AccessRules? = nil
   ) async throws -> FileInfo {
     var info = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
     if let rules { info.setRules(rules) }
+    info = shares.restricted(info)
     if info.id == top { throw Self.moveIntoItselfError(source) }
     let copy: FileInfo
     switch info.type {
@@ -205,7 +212,9 @@ package struct CrossClusterMove: Sendable {
           destination.text, CopiedAttributes(info).symbolicLinkChanges, followsLink: false)
       }
     case .directory:
+      try shares.requireManager(of: info, at: source)
       let made = try await withErrorPath(destination.text) { try await self.makeDirectory(destination) }
+      let inside = try await withErrorPath(destination.text) { try await shares.entering(info, copiedTo: destination) }
       var entries: [DirectoryEntry] = []
       try await withErrorPath(source.text) {
         guard self.copiesEntries else { return }
@@ -213,7 +222,7 @@ package struct CrossClusterMove: Sendable {
       }
       for entry in entries {
         _ = try await self.copy(
-          source.appending(entry.name), to: destination.appending(entry.name), &copied, top: top ?? made.id)
+          source.appending(entry.name), to: destination.appending(entry.name), &copied, inside, top: top ?? made.id)
       }
       copy = try await withErrorPath(destination.text) {
         if let rule = info.trash {
@@ -358,7 +367,8 @@ package struct CrossClusterMove: Sendable {
       return try await self.client.makeDirectory(path.text, mode: 0o700)
     } catch let error as BlocktreeError where error.reason == .alreadyExists && self.replaces {
       let present = try await self.client.stat(path.text, followsLink: false)
-      guard present.type == .directory else { throw error }
+      // The members of a shared folder would get the copy.
+      guard present.type == .directory, present.share == nil else { throw error }
       guard try await self.client.listPage(path.text, count: 1).entries.isEmpty else {
         throw BlocktreeError(code: .failedPrecondition, reason: .notEmpty, message: "The directory is not empty.")
       }

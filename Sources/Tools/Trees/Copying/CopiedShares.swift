@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// Decides what becomes of shares, and of the modes in them, when a tree is copied within the domain.
+struct CopiedShares: Sendable {
+  let client: Client
+  /// Whether the copy takes the place of the original, and so must keep its shares.
+  let isMove: Bool
+  /// Whether the present directory of the copy is at or below a shared folder.
+  private(set) var isInShare: Bool = false
+
+  init(_ client: Client, isMove: Bool, to destination: RemotePath) async throws {
+    (self.client, self.isMove) = (client, isMove)
+    guard let parent = destination.parent else { return }
+    do {
+      self.isInShare = try await client.stat(parent.text).sharePermission != nil
+    } catch let error as BlocktreeError {
+      // The copy itself reports lasting errors.
+      if error.isTransient { throw PathFailure(path: destination.text, error: error) }
+    }
+  }
+
+  /// Whether the copy of a file in a share will be outside all shares, where its mode counts.
+  func leavesShares(_ original: FileInfo) -> Bool {
+    original.sharePermission != nil && !self.isInShare && !(self.isMove && original.share != nil)
+  }
+
+  /// The original without permissions that give no access there, but would give access to the copy.
+  func restricted(_ original: FileInfo) -> FileInfo {
+    var info: FileInfo = original
+    info.access = self.isInShare && info.type == .directory ? [] : info.effectiveAccessList
+    if self.leavesShares(original) {
+      info.mode = FileMode(rawValue: info.mode.rawValue & 0o700 | (info.type == .directory ? 0o700 : 0o400))
+    }
+    return info
+  }
+
+  /// Requires that the caller can make the share of a directory again, with the same manager.
+  func requireManager(of original: FileInfo, at path: RemotePath) throws {
+    guard self.isMove, let manager = original.share?.manager,
+      !manager.utf8.elementsEqual((self.client.profile.person ?? "").utf8)
+    else { return }
+    throw CommandFailure(
+      "\(path): this move needs a copy, which would lose the folder's share; ask its manager, \(manager), to move it")
+  }
+
+  /// Gives the empty copy of a directory the share of the original, and returns the value for its entries.
+  func entering(_ original: FileInfo, copiedTo path: RemotePath) async throws -> CopiedShares {
+    guard self.isMove, let members = original.share?.members else { return self }
+    try await self.client.share(path.text, with: members.filter(\.mayWrite).map(\.person))
+    let readers: [String] = members.filter { !$0.mayWrite }.map(\.person)
+    if !readers.isEmpty { try await self.client.share(path.text, with: readers, readOnly: true) }
+    var inside: CopiedShares = self
+    inside.isInShare = true
+    return inside
+  }
+}
