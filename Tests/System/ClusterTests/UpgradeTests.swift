@@ -185,6 +185,66 @@ struct UpgradeTests {
     }
   }
 
+  @Test("shares and devices wait for gateways and sites of the former release, which are refused afterwards")
+  func sharing() async throws {
+    let former = try #require(ReleasePrograms.former)
+    let scratch = try Scratch()
+    try await DaemonCluster.with(1) { cluster in
+      func expectRefusal(_ cause: String, by process: Int) async throws {
+        let isMeant = { (error: BlocktreeError) in
+          error.metadata["cause"] == cause && error.metadata["processes"] == cluster.path(of: process)
+        }
+        try await cluster.withClient { owner in
+          try await eventuallyRefused("a share", isMeant) { _ = try await owner.share("/team", with: ["/ann"]) }
+          try await eventuallyRefused("a device", isMeant) {
+            _ = try await Devices(owner).addLogin(named: "web", of: "/ann", profileAt: "\(scratch.path)/\(UUID())")
+          }
+        }
+      }
+      func expectLockout(of process: Int) async throws {
+        let old = try Program(
+          former.program("btnode"), ["run", "--dir", cluster.directory(process)], log: "\(scratch.path)/log")
+        try await eventually("the process is refused") {
+          cluster.logText(0).split(separator: "\n").contains {
+            $0.contains("refusing a process of an earlier release") && $0.contains(cluster.path(of: process))
+          }
+        }
+        await #expect(throws: (any Error).self) { try await cluster.withConnection(to: process) { _ in } }
+        try await old.stop()
+      }
+      _ = try await cluster.addUser("/ann")
+      for path in ["/team", "/site", "/later"] { try await cluster.btrpc("mkdir", path) }
+      try await cluster.btrpc("cluster", "raise-format")
+      cluster.use(former)
+      let site = try await cluster.add(1, to: "/site")[0]
+      try await expectRefusal("FORMAT_LEVEL", by: site)
+      try await Self.exchange(site, of: cluster, by: .present)
+      try await cluster.btrpc("cluster", "raise-format", "--path", "/site")
+
+      cluster.use(former)
+      let gateway = try await cluster.addGateway()
+      try await expectRefusal("TOO_OLD", by: gateway)
+      try await cluster.btrpc("--address", "\(cluster.networkAddress(of: gateway))", "mkdir", "/team/old")
+      try await cluster.stop(gateway)
+      try await expectRefusal("UNREACHABLE", by: gateway)
+      cluster.use(.present)
+      try await cluster.start(gateway)
+      try await cluster.withClient { _ = try await $0.share("/team", with: ["/ann"]) }
+
+      // The lockout and the list survive a restore.
+      try await cluster.btrpc("cluster", "backup", "\(scratch.path)/backup")
+      for process in [gateway, site, 0] { try await cluster.stop(process) }
+      try FileManager.default.removeItem(atPath: "\(cluster.directory(0))/generation-1")
+      try await cluster.restore("\(scratch.path)/backup", at: 0)
+      #expect(try await cluster.withClient { try await $0.shares().folders.map(\.path) } == ["/team"])
+      try await expectLockout(of: gateway)
+      cluster.use(former)
+      try await expectLockout(of: cluster.enroll(in: "/later"))
+      await #expect(throws: (any Error).self) { try await cluster.start(site) }
+      #expect(try await cluster.btrpc("ls", "/team").count == 1, "clients of the former release still work")
+    }
+  }
+
   @Test(
     "a mount shows each change during an upgrade, and gets leases only if all processes know them",
     .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })

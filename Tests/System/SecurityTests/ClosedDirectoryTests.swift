@@ -155,6 +155,7 @@ extension TableTests {
       }
     },
     PathCall("FilesystemService/Drain") { path in Blocktree_V1_DrainRequest.with { $0.path = path } },
+    PathCall("FilesystemService/ListShares") { path in Blocktree_V1_ListSharesRequest.with { $0.path = path } },
     PathCall("FilesystemService/ListTasks") { path in Blocktree_V1_ListTasksRequest.with { $0.path = path } },
     PathCall("DiscoveryService/Find") { path in
       Blocktree_V1_FindRequest.with {

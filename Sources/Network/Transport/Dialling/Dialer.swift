@@ -19,6 +19,8 @@ package struct Dialer: Sendable {
   let broker: (any ConnectionBroker)?
   private let links: LinkStatusRegistry?
   private let callsRequireLeader: Bool
+  /// Announced to each server.
+  package var capabilities: Capabilities = .current
 
   /// - Parameters:
   ///   - group: The event loops for connections. The caller shuts it down after all connections have closed.
@@ -172,7 +174,7 @@ package struct Dialer: Sendable {
       let channel = context.channel
       let state = ConnectionState()
       let handler = try HTTP2Connection(
-        isServer: false, limits: self.limits, capabilities: .current, at: channel.eventLoop.now,
+        isServer: false, limits: self.limits, capabilities: self.capabilities, at: channel.eventLoop.now,
         ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
       self.drainAtCertificateExpiry(channel, at: credential, state: state)

@@ -16,9 +16,8 @@ enum LoginPolicy {
       "Stat", "List", "MakeDirectory", "MakeSymbolicLink", "ReadSymbolicLink", "MakeLink", "Read", "Write", "Truncate",
       "Rename", "Remove", "OpenFile", "KeepFiles", "LockFile", "FindFileLock", "CloseFiles", "SetAttributes",
       "ReadExtendedAttributes", "ChangeExtendedAttribute", "StatFilesystem", "Watch", "HoldLeases", "OpenSession",
-      "CancelOperation", "Session", "Grant", "Revoke", "ChangeShare",
+      "CancelOperation", "Session", "Grant", "Revoke", "ChangeShare", "ListShares",
     ],
-    "blocktree.v1.SharedFolderService": ["ListSharedFolders"],
     "blocktree.v1.WebLinkService": ["MakeWebLink", "ListWebLinks", "WithdrawWebLink", "OpenWebLink"],
     // Clients need these to find and reach the leader, and to list people.
     "blocktree.v1.ClusterService": ["GetStatus"],

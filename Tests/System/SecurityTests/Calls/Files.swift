@@ -252,6 +252,8 @@ enum Files {
     }
   }
 
+  static let listShares: Attempt = { try await $0.ask(Blocktree_V1_ListSharesRequest()) }
+
   static func tasks(_ path: String) -> Attempt {
     { try await $0.ask(Blocktree_V1_ListTasksRequest.with { $0.path = path }) }
   }

@@ -174,6 +174,12 @@ enum Sectors {
     try await visit.ask(Blocktree_V1_SetTaskRequest.with { $0.id = "none" })
   }
 
+  static func prepareSharing(_ step: Blocktree_V1_SharingStep) -> Attempt {
+    { try await $0.ask(Blocktree_V1_PrepareSharingRequest.with { ($0.step, $0.timeoutMs) = (step, 8_000) }) }
+  }
+
+  static let findShares: Attempt = { try await $0.ask(Blocktree_V1_FindSharesRequest()) }
+
   /// Freezes the cluster, so that nothing can be changed any more.
   static let freeze: Attempt = { visit in
     func send(_ state: Blocktree_V1_FreezeState, as party: Party) async throws {

@@ -193,6 +193,10 @@ extension Table {
           try: Files.drain("/shop"), ends: ["DRAIN_REFUSED"],
           why: "It takes a directory from its processes. (This one has none of its own.)"),
     ]),
+    CallRows("blocktree.v1.FilesystemService/ListShares", [
+      Row("of one's own",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Files.listShares, why: "The list has only folders that the caller belongs to."),
+    ]),
     CallRows("blocktree.v1.FilesystemService/ListTasks", [
       Row("for a directory of another person",           yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.tasks("/shop"), why: "Tasks name paths below it."),
