@@ -271,7 +271,7 @@ package.targets += folder(
       "Web",
       [
         "Administration", "BlocktreeClient", "Support", "Trees", "Trust", .httpTypes, .hummingbird, .hummingbirdTLS,
-        .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL,
+        .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .asn1, .crypto, .x509,
       ],
       settings: directing),
   ])
@@ -348,7 +348,10 @@ package.targets += folder(
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
     tests(
       "WebTests",
-      ["Administration", "BlocktreeClient", "TestSupport", "Trees", "Web", .nioCore, .nioEmbedded, .nioHTTP1]),
+      [
+        "Administration", "BlocktreeClient", "TestSupport", "Trees", "Web", .httpTypes, .nioCore, .nioEmbedded,
+        .nioHTTP1,
+      ]),
   ])
 
 package.targets += folder(

@@ -47,7 +47,7 @@ struct Btrpc: AsyncParsableCommand {
         name: "Domain",
         subcommands: [
           JoinDomainCommand.self, DoctorCommand.self, BackupCommand.self, ProcessCommand.self, ClusterCommand.self,
-          UserCommand.self, ProfileCommand.self, TasksCommand.self,
+          UserCommand.self, LoginCommand.self, ProfileCommand.self, TasksCommand.self,
         ]),
       CommandGroup(name: "Messages", subcommands: [MessageCommand.self, ExposeCommand.self]),
       CommandGroup(

@@ -1,13 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-private import Glibc
 internal import HTTPTypes
 internal import HummingbirdCore
-internal import Logging
 internal import NIOCore
-internal import NIOPosix
-internal import ServiceLifecycle
 internal import Support
 private import Synchronization
 
@@ -30,10 +26,6 @@ package struct WebServer: Sendable {
   }
 
   private static let host = "127.0.0.1"
-  private static let connectionCountMax = 256
-  /// How long an idle connection remains open.
-  private static let idleTimeout = TimeAmount.seconds(120)
-  private static let headerByteCountMax = 64 << 10
 
   private let trees: WebTrees
   private let profileDirectory: String
@@ -61,64 +53,27 @@ package struct WebServer: Sendable {
   ///   - ready: called once, when the server accepts requests.
   /// - Throws: ``ListenFailure``.
   package func run(from start: WebPath = .root, ready: @escaping @Sendable (Addresses) -> Void) async throws {
-    let site = Mutex<WebSite?>(nil)
-    let jobs = Jobs()
-    let configuration = HTTP1Channel.Configuration(
-      idleTimeout: Self.idleTimeout,
-      httpDecoderConfiguration: .init(
-        maxHeaderFieldSize: Self.headerByteCountMax, maxHeaderListSize: Self.headerByteCountMax))
-    var logger = Logger(label: "web")
-    // Log critical errors only: the client that sent the request is told about all others.
-    logger.logLevel = .critical
-    let server = try HTTPServerBuilder {
-      FramedHTTPChannel(HTTP1Channel(responder: $0, configuration: configuration))
-    }.buildServer(
-      configuration: ServerConfiguration(
-        address: .hostname(Self.host, port: self.port),
-        availableConnectionsDelegate: MaximumAvailableConnections(Self.connectionCountMax, logger: logger)),
-      eventLoopGroup: MultiThreadedEventLoopGroup.singleton, logger: logger
-    ) { request, writer, channel in
-      guard let site = site.withLock({ $0 }) else { return }
-      var answer: RequestHeadResult
-      if let head = RequestHead(request.head) {
-        answer = await site.answer(head) { PeerOwner.isTrusted(channel) }
-      } else {
-        answer = .response(.plain(.badRequest, "The request is malformed."))
-      }
-      if case .body(let read) = answer {
-        if request.headers[.expect]?.lowercased() == "100-continue" {
-          try await writer.writeInformationalHead(HTTPResponse(status: .continue))
-        }
-        answer = .response(await read(RequestContent(request)))
-      }
-      guard case .response(var response) = answer else { return }
-      response.headers[.date] = HTTPDate.text(.now)
-      if request.method == .head {
-        return try await writer.writeResponse(response.head)
-      }
-      try await writer.write(response: response.head, body: response.body)
-    } onServerRunning: { channel in
-      let port = channel.localAddress?.port ?? self.port
-      let access = AccessGuard(port: port, password: self.presetWebDAVPassword)
-      site.withLock {
-        $0 = WebSite(
-          trees: self.trees, profileDirectory: self.profileDirectory, access: access, start: start,
-          isReadOnly: self.isReadOnly,
-          jobs: jobs)
-      }
-      let origin = "http://\(Self.host):\(port)"
-      ready(
-        Addresses(
-          page: "\(origin)/?token=\(access.oneTimeToken)", webDAV: "\(origin)/dav/", user: AccessGuard.webDAVUser,
-          password: access.webDAVPassword))
-    }
+    let accessGuard = Mutex<AccessGuard?>(nil)
+    let site = WebSite(
+      trees: self.trees, profileDirectory: self.profileDirectory, start: start, isReadOnly: self.isReadOnly,
+      jobs: Jobs())
     try await race {
-      await jobs.run()
+      await site.jobs.run()
     } against: {
-      do {
-        try await server.run()
-      } catch let error as IOError {
-        throw ListenFailure(reason: String(cString: strerror(error.errnoCode)))
+      try await HTTPListener(host: Self.host, port: self.port).run { request, connection in
+        let verdict =
+          accessGuard.withLock { $0 }?.authorize(request) { PeerOwner.isTrusted(connection.channel) }
+          ?? .refused(.noSession)
+        if verdict == .page || verdict == .webDAV { connection.assign(to: AccessGuard.webDAVUser) }
+        return await site.answer(request, verdict)
+      } ready: { port in
+        let access = AccessGuard(port: port, password: self.presetWebDAVPassword)
+        accessGuard.withLock { $0 = access }
+        let origin = "http://\(Self.host):\(port)"
+        ready(
+          Addresses(
+            page: "\(origin)/?token=\(access.oneTimeToken)", webDAV: "\(origin)/dav/", user: AccessGuard.webDAVUser,
+            password: access.webDAVPassword))
       }
     }
   }

@@ -6,24 +6,25 @@ internal import HTTPTypes
 internal import HummingbirdCore
 internal import NIOCore
 
-/// Checks who sent a request, and passes it to a part of the site.
+/// Passes the requests of one person to the parts of the site.
 struct WebSite: Sendable {
   let client: Client
   let trees: WebTrees
-  let access: AccessGuard
+  /// Nil on the loopback interface, where the site has the profile of the user who started it.
+  var login: WebLogin?
   /// The file or directory that the page's one-time address opens.
   let startPath: WebPath
   let isReadOnly: Bool
   let jobs: Jobs
-  let transferLimiter = TransferLimiter()
+  var transferLimiter = TransferLimiter()
+  /// For downloads through links, so that they cannot use up the person's own transfers.
+  var linkTransferLimiter: TransferLimiter = TransferLimiter()
   let domainStatusCache: DomainStatusCache
-  let locks = DAVLocks()
+  var locks = DAVLocks()
   let formerFiles = DAVFormerFiles()
 
-  init(
-    trees: WebTrees, profileDirectory: String, access: AccessGuard, start: WebPath, isReadOnly: Bool, jobs: Jobs
-  ) {
-    (self.client, self.trees, self.access) = (trees.client, trees, access)
+  init(trees: WebTrees, profileDirectory: String, start: WebPath, isReadOnly: Bool, jobs: Jobs) {
+    (self.client, self.trees) = (trees.client, trees)
     (self.startPath, self.isReadOnly, self.jobs) = (start, isReadOnly, jobs)
     self.domainStatusCache = DomainStatusCache(trees.client, profileDirectory)
   }
@@ -41,9 +42,9 @@ struct WebSite: Sendable {
     return true
   }
 
-  /// - Parameter isOwnUser: checks that the request does not come from another user of the machine.
-  func answer(_ request: RequestHead, isOwnUser: () -> Bool) async -> RequestHeadResult {
-    switch self.access.authorize(request, isOwnUser: isOwnUser) {
+  /// Answers a request on the loopback interface.
+  func answer(_ request: RequestHead, _ verdict: AccessGuard.Verdict) async -> RequestHeadResult {
+    switch verdict {
     case .refused(let refusal): return .response(self.refusalPage(refusal, request))
     case .asset: return .response(Asset.response(request))
     case .webDAV: return Self.withSecurityHeaders(await DAVSite(self).answer(request), request)
@@ -70,20 +71,20 @@ struct WebSite: Sendable {
     return response
   }
 
-  private func answerPage(_ request: RequestHead) async -> RequestHeadResult {
+  func answerPage(_ request: RequestHead) async -> RequestHeadResult {
     if self.isReadOnly, !["GET", "HEAD"].contains(request.method), request.path != "/archive" {
       return .response(self.page(request, "Read-only", status: .forbidden, self.notice("Nothing can be changed here.")))
     }
     switch request.path {
     case "/": return .response(.redirect(to: "/files" + self.startPath.encoded))
-    case "/domain": return .response(await DomainPage(site: self).response(request))
-    case "/people": return .response(await PeoplePage(site: self).response(request))
+    case "/domain" where self.login == nil: return .response(await DomainPage(site: self).response(request))
+    case "/people" where self.login == nil: return .response(await PeoplePage(site: self).response(request))
     default: return await FilesSite(self).answer(request) ?? .response(self.notFoundPage(request))
     }
   }
 
   /// Adds the security headers to a response.
-  private static func withSecurityHeaders(_ answer: RequestHeadResult, _ request: RequestHead) -> RequestHeadResult {
+  static func withSecurityHeaders(_ answer: RequestHeadResult, _ request: RequestHead) -> RequestHeadResult {
     switch answer {
     case .response(let response): .response(response.withSecurityHeaders(request))
     case .body(let read): .body { await read($0).withSecurityHeaders(request) }
@@ -110,7 +111,9 @@ struct WebSite: Sendable {
   func page(
     _ request: RequestHead, _ title: String, status: HTTPResponse.Status = .ok, _ content: HTML...
   ) -> Response {
-    let page = Page(title: title, path: request.path, principalPath: self.client.profile.path)
+    let page = Page(
+      title: title, path: request.path, principalPath: self.login?.person ?? self.client.profile.path,
+      isLogin: self.login != nil)
     return .html(status, page.html(.all(content)))
   }
 
@@ -129,7 +132,7 @@ struct WebSite: Sendable {
     var response = Response.html(
       refusal == .credentials ? .unauthorized : .forbidden,
       Page(title: "No access", path: "", principalPath: nil).html(self.notice(sentence)))
-    if refusal == .credentials { response.headers[.wwwAuthenticate] = "Basic realm=\"Blocktree\", charset=\"UTF-8\"" }
+    if refusal == .credentials { response.headers[.wwwAuthenticate] = AccessGuard.challenge }
     return response.withSecurityHeaders(request)
   }
 }
@@ -157,8 +160,10 @@ extension Response {
   func withSecurityHeaders(_ request: RequestHead) -> Response {
     var response = self
     let assets = "\(request.origin ?? "")/assets/"
+    // A policy cannot name an IPv6 address.
+    let source = { (asset: Asset) in assets.hasPrefix("https://[") ? "'self'" : assets + asset.name }
     let rules = [
-      "default-src 'none'", "script-src \(assets)\(Asset.script.name)", "style-src \(assets)\(Asset.style.name)",
+      "default-src 'none'", "script-src \(source(.script))", "style-src \(source(.style))",
       "img-src 'self'", "connect-src 'self'", "form-action 'self'", "base-uri 'none'", "frame-ancestors 'none'",
     ]
     let headers = [

@@ -4,30 +4,42 @@ internal import BlocktreeClient
 internal import HummingbirdCore
 internal import NIOCore
 private import Synchronization
+internal import Trust
 
 /// Limits the number of simultaneous transfers. Each needs some memory and a share of the client's connections.
 final class TransferLimiter: Sendable {
   /// The slot of one transfer. Released with this object.
   final class Slot: Sendable {
     private let limiter: TransferLimiter
+    private let reservation: SharedLimit.Reservation?
 
-    fileprivate init(_ limiter: TransferLimiter) { self.limiter = limiter }
+    fileprivate init(_ limiter: TransferLimiter, _ reservation: SharedLimit.Reservation?) {
+      (self.limiter, self.reservation) = (limiter, reservation)
+    }
 
     deinit { limiter.count.withLock { $0 -= 1 } }
   }
 
-  static let countMax = 32
-
+  private let countMax: Int
+  private let shared: SharedLimit?
+  private let principal: TreePath
   private let count = Mutex(0)
+
+  /// - Parameter shared: a further limit, which `principal` shares with the users of other limiters.
+  init(countMax: Int = 32, sharing shared: SharedLimit? = nil, as principal: TreePath = .root) {
+    (self.countMax, self.shared, self.principal) = (countMax, shared, principal)
+  }
 
   /// Nil if the limit is reached.
   func reserveSlot() -> Slot? {
+    let reservation = self.shared?.reserve(for: self.principal)
+    guard self.shared == nil || reservation != nil else { return nil }
     let isFree = self.count.withLock { count in
-      guard count < Self.countMax else { return false }
+      guard count < self.countMax else { return false }
       count += 1
       return true
     }
-    return isFree ? Slot(self) : nil
+    return isFree ? Slot(self, reservation) : nil
   }
 }
 

@@ -10,16 +10,20 @@ struct Page: Sendable {
   let path: String
   /// The principal whose permissions apply. Nil for an anonymous client, and for pages without navigation.
   let principalPath: String?
+  var isLogin: Bool = false
 
   private static let navigationLinks = [("Files", "/files/"), ("Domain", "/domain"), ("People", "/people")]
+  private static let loginLinks: [(String, String)] = [("Start", "/"), ("Files", "/files/"), ("Links", "/links")]
 
   func html(_ content: HTML) -> HTML {
-    let links = Self.navigationLinks.map { name, place in
-      HTML(
-        "a", ["href": place, "aria-current": self.path.hasPrefix(place) ? "page" : nil], .text(name))
+    let links = (self.isLogin ? Self.loginLinks : Self.navigationLinks).map { name, place in
+      let isCurrent = place == "/" ? self.path == place : self.path.hasPrefix(place)
+      return HTML("a", ["href": place, "aria-current": isCurrent ? "page" : nil], .text(name))
     }
+    let logout = HTML(
+      "form", ["class": "logout", "method": "post", "action": LoginPage.logoutPath], .button("Log out"))
     let user = HTML("span", ["class": "user"], .name(self.principalPath ?? "anonymous"))
-    let navigation = HTML("nav", ["aria-label": "Parts"], .all(links), user)
+    let navigation = HTML("nav", ["aria-label": "Parts"], .all(links), user, self.isLogin ? logout : .none)
     let head = HTML(
       "head", [:], HTML("meta", ["charset": "utf-8"]),
       HTML("meta", ["name": "viewport", "content": "width=device-width, initial-scale=1"]),

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import FoundationEssentials
 private import Synchronization
 
 /// Decides which requests the server accepts. Accepted requests have all rights of the profile, so only the user who
@@ -47,6 +46,7 @@ package final class AccessGuard: Sendable {
   package let oneTimeToken: String
   package let webDAVPassword: String
   package static let webDAVUser = "blocktree"
+  static let challenge: String = "Basic realm=\"Blocktree\", charset=\"UTF-8\""
 
   private let sessionSecret: String
   private let cookieName: String
@@ -64,15 +64,8 @@ package final class AccessGuard: Sendable {
   ///   for the page: some file managers run as other users, and their password is printed only for this user.
   package func authorize(_ request: RequestHead, isOwnUser: () -> Bool = { true }) -> Verdict {
     guard let host = request.headers["host"], Self.isThisMachine(host) else { return .refused(.host) }
-    if let origin = request.headers["origin"], origin != request.origin { return .refused(.otherPage) }
-    if let site = request.headers["sec-fetch-site"], site != "same-origin", site != "none" {
-      // Links on other sites may lead here, because they change nothing.
-      let isLink = request.headers["sec-fetch-mode"] == "navigate" && request.headers["sec-fetch-dest"] == "document"
-      guard isLink, request.method == "GET" else { return .refused(.otherPage) }
-    }
-    // Some file managers request the root first.
-    let isLook = request.path == "/" && ["OPTIONS", "PROPFIND"].contains(request.method)
-    if isLook || request.path == "/dav" || request.path.hasPrefix("/dav/") { return self.authorizeWebDAV(request) }
+    if request.isFromOtherSite { return .refused(.otherPage) }
+    if request.isForWebDAV { return self.authorizeWebDAV(request) }
     if request.path.hasPrefix("/assets/") { return .asset }
     return isOwnUser() ? self.authorizePage(request) : .refused(.otherUser)
   }
@@ -97,9 +90,8 @@ package final class AccessGuard: Sendable {
   }
 
   private func authorizeWebDAV(_ request: RequestHead) -> Verdict {
-    guard let header = request.headers["authorization"], header.prefix(6).lowercased() == "basic ",
-      let bytes = Data(base64Encoded: String(header.dropFirst(6))),
-      Secret.areEqual(String(decoding: bytes, as: UTF8.self), "\(Self.webDAVUser):\(self.webDAVPassword)")
+    guard let (user, password) = request.basicCredentials, user == Self.webDAVUser,
+      Secret.areEqual(password, self.webDAVPassword)
     else { return .refused(.credentials) }
     return .webDAV
   }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import FoundationEssentials
 internal import HTTPTypes
 
 /// The part of a request before its body, as ``AccessGuard`` and the pages need it.
@@ -13,6 +14,10 @@ package struct RequestHead: Sendable {
   package var query: FormFields
   /// The names are in lower case.
   package var headers: [String: String]
+  /// The scheme that the client has used.
+  package var scheme: String = "http"
+  /// The caller's address, as limits count it; see ``RequestSource``.
+  package var source: String = ""
 
   /// Nil if the target is not a path, or the query is malformed.
   package init?(method: String, target: String, headers: [String: String] = [:]) {
@@ -53,7 +58,29 @@ package struct RequestHead: Sendable {
   }
 
   /// The origin of this server's pages, as the client sees it; nil without a host.
-  package var origin: String? { self.headers["host"].map { "http://\($0)" } }
+  package var origin: String? { self.headers["host"].map { "\(self.scheme)://\($0)" } }
+
+  /// Whether a page of another site has caused the request. Links do not count, because they change nothing.
+  var isFromOtherSite: Bool {
+    if let origin = self.headers["origin"], origin != self.origin { return true }
+    guard let site = self.headers["sec-fetch-site"], site != "same-origin", site != "none" else { return false }
+    let isLink = self.headers["sec-fetch-mode"] == "navigate" && self.headers["sec-fetch-dest"] == "document"
+    return !isLink || self.method != "GET"
+  }
+
+  var isForWebDAV: Bool {
+    // Some file managers request the root first.
+    self.path == "/" && ["OPTIONS", "PROPFIND"].contains(self.method) || self.path == "/dav"
+      || self.path.hasPrefix("/dav/")
+  }
+
+  /// The name and password of HTTP's Basic scheme (RFC 7617).
+  var basicCredentials: (user: String, password: String)? {
+    guard let header = self.headers["authorization"], header.prefix(6).lowercased() == "basic ",
+      let bytes = Data(base64Encoded: String(header.dropFirst(6))), let colon = bytes.firstIndex(of: UInt8(ascii: ":"))
+    else { return nil }
+    return (String(decoding: bytes[..<colon], as: UTF8.self), String(decoding: bytes[(colon + 1)...], as: UTF8.self))
+  }
 
   /// The rest of the path after a prefix; nil without that prefix. For `/files/a` and `/files` it is `/a`.
   package func webPath(behind prefix: String) -> WebPath? {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Synchronization
+internal import Trust
 
 /// The locks of file managers (RFC 4918, 6 and 7). They affect only the file managers that use this server. The
 /// domain's own locks belong to open files, which WebDAV does not have.
@@ -13,6 +14,8 @@ package final class DAVLocks: Sendable {
     package let isShared: Bool
     /// The client's description of the lock's owner, as XML.
     package let owner: String
+    /// The login that has taken the lock. Other logins can see the token, but cannot use it.
+    let holder: String?
     package var end: ContinuousClock.Instant
 
     func covers(_ path: WebPath) -> Bool { self.isDeep ? path.isAtOrBelow(self.path) : path == self.path }
@@ -28,15 +31,44 @@ package final class DAVLocks: Sendable {
   package static let timeoutSecondsMax = 3_600
   private static let countMax = 4_096
 
-  private let locks = Mutex<[Lock]>([])
-  /// Code that needs both acquires this mutex before that of the locks.
-  private let changes = Mutex<[Change]>([])
+  private final class Table: Sendable {
+    let locks = Mutex<[Lock]>([])
+    /// Code that needs both acquires this mutex before that of the locks.
+    let changes = Mutex<[Change]>([])
+  }
 
-  package init() {}
+  private let table: Table
+  private let holder: String?
+
+  package init() { (self.table, self.holder) = (Table(), nil) }
+
+  /// The locks of `other`, as one login uses them.
+  package init(sharing other: DAVLocks, holder: String) { (self.table, self.holder) = (other.table, holder) }
+
+  /// The locks of other logins that can prevent a change at a path.
+  func foreignLocks(affecting path: WebPath) -> [Lock] {
+    self.table.locks.withLock { locks in
+      locks.filter {
+        $0.holder != self.holder && ($0.covers(path) || $0.path.isAtOrBelow(path) || $0.path == path.parent)
+      }
+    }
+  }
+
+  /// Removes the lock of any holder.
+  func revoke(_ lock: Lock) { self.table.locks.withLock { $0.removeAll { $0.token == lock.token } } }
+
+  private func holds(_ lock: Lock, with tokens: [String]) -> Bool {
+    lock.holder == self.holder && tokens.contains(lock.token)
+  }
+
+  private func hasRoom(among locks: [Lock]) -> Bool {
+    FairShare(limit: Self.countMax).allows(
+      own: locks.count { $0.holder == self.holder }, used: locks.count, mayUseReserve: self.holder == nil)
+  }
 
   /// The current locks that cover a path.
   package func covering(_ path: WebPath, now: ContinuousClock.Instant = .now) -> [Lock] {
-    self.locks.withLock { locks in
+    self.table.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
       return locks.filter { $0.covers(path) }
     }
@@ -46,7 +78,7 @@ package final class DAVLocks: Sendable {
   package func acquire(
     _ path: WebPath, isDeep: Bool, isShared: Bool, owner: String, seconds: Int, now: ContinuousClock.Instant = .now
   ) -> Lock? {
-    self.changes.withLock { changes in
+    self.table.changes.withLock { changes in
       if changes.contains(where: { $0.path == path || isDeep && $0.path.isAtOrBelow(path) }) { return nil }
       return self.add(path, isDeep: isDeep, isShared: isShared, owner: owner, seconds: seconds, now: now)
     }
@@ -55,13 +87,13 @@ package final class DAVLocks: Sendable {
   private func add(
     _ path: WebPath, isDeep: Bool, isShared: Bool, owner: String, seconds: Int, now: ContinuousClock.Instant
   ) -> Lock? {
-    self.locks.withLock { locks in
+    self.table.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
       let others = locks.filter { $0.covers(path) || isDeep && $0.path.isAtOrBelow(path) }
-      guard locks.count < Self.countMax, others.isEmpty || isShared && others.allSatisfy(\.isShared) else { return nil }
+      guard self.hasRoom(among: locks), others.isEmpty || isShared && others.allSatisfy(\.isShared) else { return nil }
       let lock = Lock(
         token: "urn:uuid:\(Self.uuid())", path: path, isDeep: isDeep, isShared: isShared, owner: owner,
-        end: now + .seconds(Self.clampedTimeout(seconds)))
+        holder: self.holder, end: now + .seconds(Self.clampedTimeout(seconds)))
       locks.append(lock)
       return lock
     }
@@ -71,17 +103,19 @@ package final class DAVLocks: Sendable {
   package func refresh(
     _ tokens: [String], on path: WebPath, seconds: Int, now: ContinuousClock.Instant = .now
   ) -> Lock? {
-    self.locks.withLock { locks in
+    self.table.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
-      guard let index = locks.firstIndex(where: { tokens.contains($0.token) && $0.covers(path) }) else { return nil }
+      guard let index = locks.firstIndex(where: { self.holds($0, with: tokens) && $0.covers(path) }) else { return nil }
       locks[index].end = now + .seconds(Self.clampedTimeout(seconds))
       return locks[index]
     }
   }
 
   package func release(_ token: String, on path: WebPath) -> Bool {
-    self.locks.withLock { locks in
-      guard let index = locks.firstIndex(where: { $0.token == token && $0.covers(path) }) else { return false }
+    self.table.locks.withLock { locks in
+      guard let index = locks.firstIndex(where: { self.holds($0, with: [token]) && $0.covers(path) }) else {
+        return false
+      }
       locks.remove(at: index)
       return true
     }
@@ -89,7 +123,7 @@ package final class DAVLocks: Sendable {
 
   /// Removes the locks at and below a path that no longer exists.
   package func removeLocks(atOrBelow path: WebPath) {
-    self.locks.withLock { $0.removeAll { $0.path.isAtOrBelow(path) } }
+    self.table.locks.withLock { $0.removeAll { $0.path.isAtOrBelow(path) } }
   }
 
   /// Whether a client with these tokens may change a path.
@@ -98,26 +132,26 @@ package final class DAVLocks: Sendable {
   package func allowsChange(
     _ tokens: [String], to path: WebPath, isDeep: Bool = false, now: ContinuousClock.Instant = .now
   ) -> Bool {
-    self.locks.withLock { locks in
+    self.table.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
       let concerned = locks.filter { $0.covers(path) || isDeep && $0.path.isAtOrBelow(path) }
       // Of several shared locks on the same path, the client needs only one.
       return Dictionary(grouping: concerned, by: \.path).values.allSatisfy { group in
-        group.contains { tokens.contains($0.token) }
+        group.contains { self.holds($0, with: tokens) }
       }
     }
   }
 
   /// Begins a change; false if another client has locked the path. Call ``end(_:)`` in either case.
   package func begin(_ change: Change, with tokens: [String], now: ContinuousClock.Instant = .now) -> Bool {
-    self.changes.withLock { changes in
+    self.table.changes.withLock { changes in
       guard self.allowsChange(tokens, to: change.path, now: now) else { return false }
       changes.append(change)
       return true
     }
   }
 
-  package func end(_ change: Change) { self.changes.withLock { $0.removeAll { $0 === change } } }
+  package func end(_ change: Change) { self.table.changes.withLock { $0.removeAll { $0 === change } } }
 
   private static func clampedTimeout(_ seconds: Int) -> Int { min(max(seconds, 1), Self.timeoutSecondsMax) }
 

@@ -23,9 +23,14 @@ extension DAVSite {
     guard ["0", "infinity"].contains(depth) else { throw Refusal(.badRequest) }
     let present = try await self.statIfExists(path)
     if present == nil { try await self.requireParent(of: path) }
+    let owner = wanted.first(.dav("owner"))?.innerXML ?? ""
+    if self.site.login != nil {
+      guard owner.utf8.count <= DAVLockRights.ownerByteCountMax else { throw Refusal(.contentTooLarge) }
+      guard try await DAVLockRights.mayLock(path, self.client) else { throw Refusal(.forbidden) }
+    }
     let lock = self.site.locks.acquire(
       path, isDeep: depth == "infinity", isShared: scope == .dav("shared"),
-      owner: wanted.first(.dav("owner"))?.innerXML ?? "", seconds: seconds)
+      owner: owner, seconds: seconds)
     guard let lock else { throw Refusal(.locked, "no-conflicting-lock") }
     if present == nil {
       // RFC 4918, 7.3: locking a name that does not exist creates an empty file.

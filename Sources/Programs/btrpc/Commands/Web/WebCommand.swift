@@ -21,10 +21,16 @@ struct WebCommand: AsyncParsableCommand {
       File managers can use the same server by WebDAV, with the address, user and password that are printed. They are \
       new each time; to keep them, use --password-file and --port.
 
+      With --listen, phones and other machines get the page and WebDAV over HTTPS instead. Each person logs in with a \
+      password from 'btrpc login add', and has their own permissions. Your profile is not used.
+
       EXAMPLES:
         btrpc web
         btrpc web /home/ann --read-only
         btrpc web --no-browser --port 8017 --password-file ~/.config/blocktree/web-password
+        btrpc web --listen :8443
+        btrpc web --listen :8443 --certificate fullchain.pem --key privkey.pem
+        btrpc web --listen 127.0.0.1:8080 --behind-proxy --url https://files.example.org
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -44,6 +50,8 @@ struct WebCommand: AsyncParsableCommand {
   @Flag(help: "Print the address without opening a browser.")
   var noBrowser = false
 
+  @OptionGroup(title: "For several people") var listening: WebListenOptions
+
   @Argument(help: "The directory to open (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
@@ -58,14 +66,24 @@ struct WebCommand: AsyncParsableCommand {
     var webDAV: WebDAV
   }
 
+  func validate() throws {
+    guard self.listening.listen != nil else { return }
+    guard self.port == 0, self.passwordFile == nil, self.path == nil, !self.options.anonymous else {
+      throw ValidationError("--listen cannot be combined with --port, --password-file, --anonymous or a directory.")
+    }
+  }
+
   func run() async throws {
+    var configuration = self.options.clientConfiguration
+    // Retry while the page is open: a process may restart.
+    configuration.connectionPatience = min(configuration.timeout ?? .seconds(10), .seconds(10))
+    if let address = self.listening.address {
+      return try await self.listening.serve(on: address, self.options, client: configuration, isReadOnly: self.readOnly)
+    }
     let profile = try self.options.loadProfile()
     if let reminder = profile.reminder() { CommandOutput.printError(Terminal.escaped("btrpc: \(reminder)")) }
     let start = self.path.flatMap { WebPath(tree: $0.pathInDomain) } ?? .root
     let password = try self.passwordFile.map { try WebDAVPassword.loadOrCreate(in: $0) }
-    var configuration = self.options.clientConfiguration
-    // Retry while the page is open: a process may restart.
-    configuration.connectionPatience = min(configuration.timeout ?? .seconds(10), .seconds(10))
     let signals = Signals.receivedNumbers([SIGINT, SIGTERM, SIGHUP])
     try await withClient(profile, configuration: configuration) { client in
       // Test the connection first, so that the user learns at once if no process can be reached.
