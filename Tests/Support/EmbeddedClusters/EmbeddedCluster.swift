@@ -184,6 +184,19 @@ package final class EmbeddedCluster: LiveCluster {
     return try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
   }
 
+  /// Adds a device or login of a person, and returns its profile. Needs format level 3.
+  package func addDevice(_ name: String, of person: String, isLogin: Bool = false) async throws -> Profile {
+    let directory = "\(self.scratch.path)/profile-\(UUID())"
+    let request = try Profile.makeKeysAndRequest(at: directory)
+    let package = try await self.withClient { client in
+      try await client.issueCredential(
+        .user, at: "\(person)@\(name)", request: request, lifetime: nil, replaces: false, refusesFormerPath: true,
+        device: Devices(client).claim(named: name, of: person, isLogin: isLogin))
+    }
+    try Profile.join(package, in: directory)
+    return try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
+  }
+
   /// Removes the credential of a member, and waits until the other members go on without it. The node keeps running.
   package func revoke(_ member: Int) async throws {
     guard let home = self.state.withLock({ $0[member].home }) else { throw TestError("\(member) is not a member") }

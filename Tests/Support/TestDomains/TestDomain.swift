@@ -37,13 +37,24 @@ extension Certifier {
   package func principal(
     _ kind: VerifiedCredential.PrincipalKind, _ path: String, services: [Service] = [],
     keys: PrincipalKeys = PrincipalKeys(),
-    addresses: [NetworkAddress] = [], serial: UInt64 = 1, validity: Validity = .day
+    addresses: [NetworkAddress] = [], serial: UInt64 = 1, validity: Validity = .day, device: DeviceClaim? = nil
   ) throws -> TestPrincipal {
     let file = try self.authority.issueCredentialFile(
       kind, at: TreePath(parsing: path),
       request: CredentialRequest(keys: keys, addresses: addresses, issuedAtMilliseconds: 1), services: services,
-      validity: validity, serial: serial, issuedAtMilliseconds: 1)
+      validity: validity, serial: serial, issuedAtMilliseconds: 1, device: device)
     return TestPrincipal(keys: keys, file: file, credential: try file.verifyAsOfIssue(with: self.verifier).credential)
+  }
+
+  /// Issues a credential for a device of a person.
+  package func device(
+    _ name: String, of person: TestPrincipal, isLogin: Bool = false, keys: PrincipalKeys = PrincipalKeys(),
+    serial: UInt64 = 1
+  ) throws -> TestPrincipal {
+    guard let claim = DeviceClaim(named: name, of: person.file.claims, isLogin: isLogin) else {
+      throw TrustError.malformed
+    }
+    return try self.principal(.user, claim.path.description, keys: keys, serial: serial, device: claim)
   }
 
   /// Issues a new authority for a directory.

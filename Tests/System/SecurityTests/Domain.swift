@@ -79,7 +79,7 @@ final class Domain: Sendable {
       (try cluster.networkAddress(of: $0), try TreePath(parsing: cluster.path(of: $0)))
     }
     var pools: [Party: ConnectionPool] = [:]
-    for caller in Party.columns {
+    for caller in Party.allCases where !caller.isShutOut {
       pools[caller] = ConnectionPool(try Self.dialer(people.root, people.identities[caller]))
     }
     self.pools = pools
@@ -89,16 +89,20 @@ final class Domain: Sendable {
 
   /// Creates a domain, calls `body`, and ends the domain's processes.
   ///
-  /// - Parameter members: the number of processes in the root directory's cluster.
-  static func with(members: Int = 1, _ body: () async throws -> Void) async throws {
+  /// - Parameters:
+  ///   - members: the number of processes in the root directory's cluster.
+  ///   - isSharing: whether the domain has devices, and allows shares.
+  static func with(members: Int = 1, isSharing: Bool = false, _ body: () async throws -> Void) async throws {
     try await EmbeddedCluster.with(members) { cluster in
       try await cluster.withClient { rootOwner in
+        if isSharing { _ = try await rootOwner.cluster.raiseFormatLevel() }
         for path in ["/drop", "/safe", "/shop", "/site", "/vault"] { try await rootOwner.makeDirectory(path) }
         let vault = try await cluster.add(1, to: "/vault", services: ["sector"])
         let neighbour = try #require(try await cluster.add(1, to: "/site").first)
         let gateway = try await cluster.addGateway()
         try await rootOwner.makeDirectory("/site/people")
-        let people = try await People(in: cluster, gateway: gateway, neighbour: neighbour, by: rootOwner)
+        let people = try await People(
+          in: cluster, gateway: gateway, neighbour: neighbour, hasDevices: isSharing, by: rootOwner)
         try await withClient(people.directoryOwner) { directoryOwner in
           try await Self.fill(rootOwner, directoryOwner)
           try await eventually("the cluster of /vault knows who owns that") {
@@ -203,13 +207,16 @@ final class Domain: Sendable {
 
 /// Gives a suite a domain of its own.
 struct DomainTrait: SuiteTrait, TestScoping {
+  var isSharing: Bool = false
+
   func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @concurrent @Sendable () async throws -> Void
   ) async throws {
-    try await Domain.with(body)
+    try await Domain.with(isSharing: self.isSharing, body)
   }
 }
 
 extension Trait where Self == DomainTrait {
   static var domain: Self { DomainTrait() }
+  static var sharingDomain: Self { DomainTrait(isSharing: true) }
 }

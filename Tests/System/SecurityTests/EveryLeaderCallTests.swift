@@ -26,7 +26,7 @@ struct EveryLeaderCallTests {
               domain: domain, party: party, call: entry.call, way: .call, door: entry.row.door,
               use: "\(entry.testDescription), \(leader), \(party)")
             let outcome = try await entry.row.attempt(visit)
-            if let complaint = entry.row.complaint(about: outcome, for: party, by: .call) {
+            if let complaint = entry.row.complaint(about: outcome, for: party, by: .call, of: entry.call) {
               Issue.record("\(domain.cluster.path(of: leader)) leads, \(entry.testDescription), \(party): \(complaint)")
             }
           }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The kinds of callers. The first ten are the columns of the table. The others must fail in the handshake, for any
-/// call.
+/// The kinds of callers. The first ten are the columns of the table. The cells of the next two follow from these.
+/// The last two must fail in the handshake, for any call.
 enum Party: String, CaseIterable, Sendable, CustomStringConvertible {
   case rootOwner = "the owner of the root directory"
   /// Owns the directories that the calls are about: `/shop`, `/safe` and `/vault`.
@@ -21,10 +21,13 @@ enum Party: String, CaseIterable, Sendable, CustomStringConvertible {
   case guest = "a person whose credential another cluster stores"
   case anonymous = "an anonymous caller"
 
+  case device = "a device of the owner of the root directory"
+  case login = "a login of the owner of the root directory"
+
   case removed = "somebody whose credential was removed"
   case foreigner = "a principal of another domain"
 
-  static let columns = Self.allCases.filter { !$0.isShutOut }
+  static let columns = Self.allCases.filter { !$0.isShutOut && $0 != .device && $0 != .login }
 
   var isShutOut: Bool { self == .removed || self == .foreigner }
 

@@ -16,7 +16,7 @@ struct People {
   let directoryOwner: Profile
   let removedCredential: [UInt8]
 
-  init(in cluster: EmbeddedCluster, gateway: Int, neighbour: Int, by owner: Client) async throws {
+  init(in cluster: EmbeddedCluster, gateway: Int, neighbour: Int, hasDevices: Bool, by owner: Client) async throws {
     let profile = try cluster.profile
     self.root = profile.root
     self.directoryOwner = try await cluster.addUser("/dora")
@@ -32,6 +32,11 @@ struct People {
     }
     // This directory is closed later.
     _ = try await cluster.addUser("/safe/zoe")
+    // The first device needs an answer from every process.
+    if hasDevices {
+      identities[.device] = try Self.identity(try await cluster.addDevice("laptop", of: "/owner"))
+      identities[.login] = try Self.identity(try await cluster.addDevice("web", of: "/owner", isLogin: true))
+    }
     // Only the identities of these processes are needed: they never run.
     for (caller, marks) in [(Party.process, ["sector", "filesystem"]), (.store, ["sector"])] {
       let process = try await cluster.enroll(in: "/", services: marks)
@@ -47,7 +52,7 @@ struct People {
 
   private static func identity(_ profile: Profile) throws -> Domain.Identity {
     let caller = try #require(profile.caller)
-    return .init(path: "\(caller.credential.path)", chain: caller.credential.chain, key: caller.keys.signing)
+    return .init(path: "\(caller.credential.actingPath)", chain: caller.credential.chain, key: caller.keys.signing)
   }
 
   private static func identity(ofProcess member: Int, in cluster: EmbeddedCluster) throws -> Domain.Identity {

@@ -45,10 +45,20 @@ struct Row: Sendable {
     self.why = why
   }
 
+  private func cell(for party: Party, of call: SchemaCall) -> Cell? {
+    switch party {
+    case .device: return self.cells[.rootOwner]
+    case .login:
+      let people: [Party] = [.rootOwner, .directoryOwner, .person, .keyHolder, .guest]
+      return people.allSatisfy { self.cells[$0] == .yes } && Table.isOpenToLogins(call) ? .yes : .no
+    default: return self.cells[party]
+    }
+  }
+
   /// Describes how an outcome differs from the table; nil if it does not.
-  func complaint(about outcome: Outcome, for party: Party, by way: Way) -> String? {
+  func complaint(about outcome: Outcome, for party: Party, by way: Way, of call: SchemaCall) -> String? {
     if case .noSuchWay = outcome.answer { return nil }
-    guard let cell = self.cells[party] else {
+    guard let cell = self.cell(for: party, of: call) else {
       switch outcome.answer {
       case .shutOut where outcome.hasChanged != true: return nil
       // Where another cluster stores the credential, the process asks that cluster at the first call, after the

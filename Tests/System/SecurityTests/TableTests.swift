@@ -35,7 +35,7 @@ struct TableCompletenessTests {
 }
 
 /// Tests ``Table`` in a domain of whole nodes.
-@Suite("No call gives more than the filesystem service", .serialized, .domain, .timeLimit(.minutes(30)))
+@Suite("No call gives more than the filesystem service", .serialized, .sharingDomain, .timeLimit(.minutes(30)))
 struct TableTests {
   @Test("each caller gets what the table allows, by each way to make the call", arguments: TableCase.all)
   func holds(_ entry: TableCase) async throws {
@@ -44,7 +44,7 @@ struct TableTests {
       // Callers that fail in the handshake need not try the other ways.
       for party in way == .call ? Party.allCases : Party.columns {
         let outcome = try await Self.attempt(entry, as: party, by: way, in: domain)
-        if let complaint = entry.row.complaint(about: outcome, for: party, by: way) {
+        if let complaint = entry.row.complaint(about: outcome, for: party, by: way, of: entry.call) {
           Issue.record("\(party), \(way.rawValue): \(complaint)")
         }
       }

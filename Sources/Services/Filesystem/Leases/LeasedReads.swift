@@ -73,7 +73,9 @@ struct LeasedReads: Sendable {
     guard reference.fileByID != nil || place.path == reference.path,
       place.way.dropFirst().allSatisfy({ $0.fileID.generation == member.generation })
     else { return nil }
-    let credential = member.credentials.entry(principal).map { [$0.fileID] } ?? []
+    let credential = Set([principal, caller.credentialPath ?? principal]).sorted().compactMap {
+      member.credentials.entry($0)?.fileID
+    }
     let read = LeasedRead(
       of: directory.fileID, dependingOn: credential + place.directories, files: files, ticket: lease.ticket,
       for: lease.holder)

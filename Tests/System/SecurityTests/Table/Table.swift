@@ -10,6 +10,9 @@
 /// row: a user whose credential was removed, and a principal of another domain. Both fail in the handshake, or, where
 /// another cluster stored the credential, at the first call.
 ///
+/// A device and a login of the root directory's owner are tried, too. The device has the column `root`. The login has
+/// neither the keys nor the powers of its person, so it may do only what every person may, and only with files.
+///
 /// | column | is |
 /// | --- | --- |
 /// | `root` | the owner of the root directory |
@@ -24,6 +27,14 @@
 /// | `anon` | an anonymous caller |
 enum Table {
   static let calls = filesystem + sectors + clusters + members + neighbours + invitations + everyServer
+
+  static func isOpenToLogins(_ call: SchemaCall) -> Bool {
+    let parts: [String] = [
+      "grpc.", "FilesystemService/", "SharedFolderService/ListSharedFolders", "WebLinkService/", "DiscoveryService/",
+      "ClusterService/GetStatus", "LinkService/Connect", "SectorService/ReadRecords", "SectorService/Status",
+    ]
+    return parts.contains { call.name.contains($0) }
+  }
 }
 
 // Short names keep the columns of the table narrow.

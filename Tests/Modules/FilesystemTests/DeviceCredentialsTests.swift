@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import Inodes
+import SectorStore
+import Sectors
+import TestClusters
+import TestDomains
+import TestSupport
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("Credentials of devices")
+struct DeviceCredentialsTests {
+  private func withAnn(_ body: (InProcessDomain, Filesystem, TestPrincipal) async throws -> Void) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      _ = try await filesystem.group.formatLevels.raiseFormatLevel(to: .newest) { _, _ in .newest }
+      let ann = try domain.principal(.user, "/ann")
+      try await filesystem.add(ann)
+      try await body(domain, filesystem, ann)
+    }
+  }
+
+  @Test("Devices survive their person's renewal, go with its keys, and never return", arguments: [false, true])
+  func followsPerson(isReplaced: Bool) async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      let devices = [try domain.device("laptop", of: ann), try domain.device("web", of: ann, isLogin: true)]
+      for principal in devices + [try domain.principal(.user, "/ann@example.org")] {
+        try await filesystem.add(principal)
+      }
+      _ = try await filesystem.grantPermission(
+        .root, to: .principal(devices[0].path), .read, withKey: true, filesystem.asOwner)
+      try await filesystem.add(domain.principal(.user, "/ann", keys: ann.keys, serial: 2))
+      #expect(devices.allSatisfy { filesystem.isConfirmed($0.credential) })
+
+      if isReplaced {
+        try await filesystem.add(domain.principal(.user, "/ann", serial: 3))
+      } else {
+        try await filesystem.remove("/ann")
+      }
+      #expect(try await filesystem.names("/").filter { $0.contains("@") } == ["ann@example.org"])
+      let root = try #require(try await filesystem.newestRecord(.rootDirectory))
+      #expect(root.content.part.keyEpoch > 1 && !root.attributes.part.readcapHolders.contains(devices[0].path))
+
+      try await filesystem.add(domain.principal(.user, "/ann", keys: ann.keys, serial: 4))
+      #expect(!devices.contains { filesystem.isConfirmed($0.credential) })
+      await #expect(throws: FilesystemError.deviceRefused(.noPerson)) {
+        try await filesystem.add(domain.device("phone", of: ann))
+      }
+    }
+  }
+
+  @Test("A device is locked out with its person, even while its file still exists")
+  func orphan() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      let laptop = try domain.device("laptop", of: ann)
+      try await filesystem.add(laptop)
+      try await filesystem.group.credentialRemovals.remember(
+        FormerCredential(ann.file, removed: 1, isReplaced: false, verifier: domain.verifier))
+      #expect(!filesystem.isConfirmed(laptop.credential))
+    }
+  }
+
+  @Test("A key keeps its role, only people have devices, and their number is limited")
+  func refusals() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      let login = try domain.device("web", of: ann, isLogin: true)
+      try await filesystem.add(login)
+      for other in [
+        try domain.device("web", of: ann, keys: login.keys, serial: 2),
+        try domain.principal(.user, "/ann@web", keys: login.keys, serial: 2),
+      ] {
+        #expect(!filesystem.isConfirmed(other.credential))
+        await #expect(throws: FilesystemError.deviceRefused(.otherRole)) { try await filesystem.add(other) }
+      }
+      let process = try domain.principal(.process, "/program")
+      try await filesystem.add(process)
+      for person in [login, process, try domain.principal(.user, "/bob"), try domain.principal(.user, "/ann")] {
+        await #expect(throws: FilesystemError.deviceRefused(.noPerson)) {
+          try await filesystem.add(domain.device("phone", of: person))
+        }
+      }
+      for number in 1..<DeviceClaim.countMax { try await filesystem.add(domain.device("\(number)", of: ann)) }
+      await #expect(throws: FilesystemError.limitReached("devices")) {
+        try await filesystem.add(domain.device("phone", of: ann))
+      }
+    }
+  }
+
+  @Test("Revoking a person takes the keys of its devices, and a login gets none")
+  func keys() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      func grant(_ holder: TestPrincipal, withKey: Bool = true) async throws {
+        _ = try await filesystem.grantPermission(
+          .root, to: .principal(holder.path), .read, withKey: withKey, filesystem.asOwner)
+      }
+      let (laptop, login) = (try domain.device("laptop", of: ann), try domain.device("web", of: ann, isLogin: true))
+      let namesake = try domain.principal(.user, "/ann@example.org")
+      for principal in [laptop, login, namesake] { try await filesystem.add(principal) }
+      await #expect(throws: FilesystemError.deviceRefused(.keyForLogin)) { try await grant(login) }
+      await #expect(throws: FilesystemError.deviceRefused(.permissionForDevice)) {
+        try await grant(laptop, withKey: false)
+      }
+      for holder in [laptop, namesake] { try await grant(holder) }
+      let (info, task) = try await filesystem.revoke(.root, from: .principal(ann.path), filesystem.asOwner)
+      #expect(task != nil && info.readcapHolders.contains(namesake.path) && !info.readcapHolders.contains(laptop.path))
+      #expect(info.rules.entries.map(\.subject) == [.principal(namesake.path)])
+    }
+  }
+}
