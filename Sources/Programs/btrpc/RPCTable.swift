@@ -58,6 +58,7 @@ package enum RPCTable {
   private typealias Relay = Blocktree_V1_RelayService.Method
   private typealias Exposure = Blocktree_V1_ExposureService.Method
   private typealias Links = Blocktree_V1_LinkService.Method
+  private typealias WebLinks = Blocktree_V1_WebLinkService.Method
   private typealias Cluster = Blocktree_V1_ClusterService.Method
   private typealias Members = Blocktree_V1_MemberService.Method
   private typealias Snapshots = Blocktree_V1_SnapshotService.Method
@@ -105,6 +106,11 @@ package enum RPCTable {
     RPCMethod(Files.CutOff.descriptor, Files.CutOff.Input.self, Files.CutOff.Output.self),
     RPCMethod(Files.Drain.descriptor, Files.Drain.Input.self, Files.Drain.Output.self),
     RPCMethod(Files.ListTasks.descriptor, Files.ListTasks.Input.self, Files.ListTasks.Output.self),
+    RPCMethod(WebLinks.MakeWebLink.descriptor, WebLinks.MakeWebLink.Input.self, WebLinks.MakeWebLink.Output.self),
+    RPCMethod(WebLinks.ListWebLinks.descriptor, WebLinks.ListWebLinks.Input.self, WebLinks.ListWebLinks.Output.self),
+    RPCMethod(
+      WebLinks.WithdrawWebLink.descriptor, WebLinks.WithdrawWebLink.Input.self, WebLinks.WithdrawWebLink.Output.self),
+    RPCMethod(WebLinks.OpenWebLink.descriptor, WebLinks.OpenWebLink.Input.self, WebLinks.OpenWebLink.Output.self),
     RPCMethod(Files.ListShares.descriptor, Files.ListShares.Input.self, Files.ListShares.Output.self),
     RPCMethod(Files.AddCredential.descriptor, Files.AddCredential.Input.self, Files.AddCredential.Output.self),
   ]

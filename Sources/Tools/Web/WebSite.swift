@@ -75,6 +75,9 @@ struct WebSite: Sendable {
     if self.isReadOnly, !["GET", "HEAD"].contains(request.method), request.path != "/archive" {
       return .response(self.page(request, "Read-only", status: .forbidden, self.notice("Nothing can be changed here.")))
     }
+    if self.login != nil, let path = request.webPath(behind: LinksPage.prefix) {
+      return await LinksPage(site: self, path: path).answer(request)
+    }
     switch request.path {
     case "/": return .response(.redirect(to: "/files" + self.startPath.encoded))
     case "/domain" where self.login == nil: return .response(await DomainPage(site: self).response(request))

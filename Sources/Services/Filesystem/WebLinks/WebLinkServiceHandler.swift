@@ -25,7 +25,7 @@ package struct WebLinkServiceHandler: Blocktree_V1_WebLinkService.SimpleServiceP
     let level: FormatLevel = try await self.perform(context) { _ async throws(FilesystemError) in
       try await WebLinkStore(self.files.filesystem).member.formatLevel
     }
-    guard level >= .requestDigests else { throw FormatLevelTooLow() }
+    guard level >= .shares else { throw FormatLevelTooLow() }
     let link = try await self.perform(context) { caller async throws(FilesystemError) in
       try await self.links.make(request, by: caller)
     }

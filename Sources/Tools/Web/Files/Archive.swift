@@ -2,6 +2,7 @@
 
 internal import Trees
 internal import BlocktreeClient
+internal import HTTPTypes
 internal import HummingbirdCore
 
 /// A tar archive of a directory tree, created while it is being sent.
@@ -13,8 +14,17 @@ struct Archive: Sendable {
 
   let client: Client
   let paths: [WebPath]
+  /// For the visitor of a link: finds a file within the link. Such an archive has no symbolic links and credentials, and
+  /// names no path of the domain.
+  var findInLink: (@Sendable (WebPath) async throws -> PathAndFileID)?
 
-  func response(_ slot: TransferLimiter.Slot) -> ResponseBody {
+  func download(named name: String, _ slot: TransferLimiter.Slot) -> Response {
+    var response = Response(status: .ok, headers: [.contentType: "application/x-tar"], body: self.response(slot))
+    response.headers[.contentDisposition] = FilesSite.contentDisposition("attachment", name + ".tar")
+    return response
+  }
+
+  private func response(_ slot: TransferLimiter.Slot) -> ResponseBody {
     ResponseBody { [self] writer in
       defer { withExtendedLifetime(slot) {} }
       let responseWriter = ResponseWriter(writer)
@@ -52,8 +62,13 @@ struct Archive: Sendable {
     _ path: WebPath, _ known: FileInfo?, as name: [UInt8], to responseWriter: ResponseWriter,
     _ omissions: inout [String]
   ) async throws {
+    let shownPath: String = self.findInLink == nil ? path.text : String(decoding: name, as: UTF8.self)
     do {
-      let info = if let known { known } else { try await self.client.stat(path.text, followsLink: false) }
+      let linked: PathAndFileID? = try await self.findInLink?(path)
+      let info: FileInfo =
+        if let linked {
+          try await self.client.at(linked).stat(path.text, followsLink: false)
+        } else if let known { known } else { try await self.client.stat(path.text, followsLink: false) }
       func entry(_ content: TarEntry.Content) -> TarEntry {
         TarEntry(name: name, content: content, mode: info.archivedMode, modified: info.modified)
       }
@@ -61,7 +76,14 @@ struct Archive: Sendable {
       case .directory:
         // List the directory first, so that nothing is written if the caller may not read it.
         var entries: [DirectoryEntry] = []
-        for try await entry in self.client.list(path.text, includesInfo: true) { entries.append(entry) }
+        if let linked {
+          for try await entry in self.client.at(linked).list(path.text, includesInfo: true) where entry.isOpenedByLinks
+          {
+            entries.append(entry)
+          }
+        } else {
+          for try await entry in self.client.list(path.text, includesInfo: true) { entries.append(entry) }
+        }
         try await responseWriter.write(entry(.directory).header)
         entries.sort { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
         for start in stride(from: 0, to: entries.count, by: Self.parallelReadCountMax) {
@@ -81,10 +103,12 @@ struct Archive: Sendable {
         let target = try await self.client.readSymbolicLink(path.text)
         try await responseWriter.write(entry(.symbolicLink(target: LocalNameEncoding.bytes(target))).header)
       case .file where info.unix?.kind ?? .ordinary != .ordinary:
-        omissions.append("\(path.text): it is a device, a pipe or a socket")
-      case .file, .credential: try await self.addFile(path, name, to: responseWriter)
+        omissions.append("\(shownPath): it is a device, a pipe or a socket")
+      case .file, .credential: try await self.addFile(path, name, id: linked?.knownFile?.file, to: responseWriter)
       default: omissions.append("\(path.text): it is a \(info.type)")
       }
+    } catch is BlocktreeError where self.findInLink != nil {
+      omissions.append("\(shownPath): it cannot be read through this link")
     } catch let error as BlocktreeError {
       omissions.append(ErrorText.sentence(for: error, about: path.text, isNew: false))
     }
@@ -111,7 +135,7 @@ struct Archive: Sendable {
         group.addTask {
           // On any error, the file is read again on its own, and that attempt reports the error.
           guard let file = try? await self.client.readBytes(path, count: Self.smallFileByteCountMax),
-            file.info.type == .file, UInt64(file.bytes.count) == file.info.size
+            file.info.id == entry.id, file.info.type == .file, UInt64(file.bytes.count) == file.info.size
           else { return nil }
           return (index, file.info, file.bytes)
         }
@@ -124,9 +148,11 @@ struct Archive: Sendable {
   /// part as the whole file.
   private struct IncompleteTransfer: Error {}
 
-  private func addFile(_ path: WebPath, _ name: [UInt8], to responseWriter: ResponseWriter) async throws {
+  /// - Parameter id: the file that the path must lead to; nil for any.
+  private func addFile(_ path: WebPath, _ name: [UInt8], id: FileID?, to responseWriter: ResponseWriter) async throws {
     try await self.client.read(path.text) { file in
       let info = file.info
+      guard id == nil || id == info.id else { throw BlocktreeError(code: .aborted, message: "The file was replaced.") }
       try await responseWriter.write(Self.entry(name, info).header)
       do {
         var byteCount: UInt64 = 0

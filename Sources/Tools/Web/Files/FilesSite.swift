@@ -76,14 +76,7 @@ struct FilesSite: Sendable {
       guard info.hasContent else {
         throw BlocktreeError(code: .failedPrecondition, reason: .wrongType, message: "This is not a file.")
       }
-      let name = path.name ?? ""
-      let picture = MediaType.pictureType(name)
-      let isShown = picture.map(MediaType.isSafeToOpen) ?? false && !request.query.contains("save")
-      var response = try await FileResponse(self.site.client, path.text, info).response(request, slot)
-      response.headers[.contentType] = picture ?? "application/octet-stream"
-      response.headers[.contentDisposition] = Self.contentDisposition(isShown ? "inline" : "attachment", name)
-      response.headers[.contentSecurityPolicy] = "default-src 'none'; style-src 'unsafe-inline'; sandbox"
-      return response
+      return try await FileResponse(self.site.client, path.text, info).download(path, request, slot)
     } catch {
       return self.site.errorPage(error, about: path.text, request)
     }
@@ -103,11 +96,7 @@ struct FilesSite: Sendable {
   private func archive(_ places: [WebPath]) -> Response {
     guard let slot = self.site.transferLimiter.reserveSlot() else { return self.busyResponse }
     let name = places.count == 1 ? places[0].name ?? "domain" : places[0].parent?.name ?? "files"
-    var response = Response(
-      status: .ok, headers: [.contentType: "application/x-tar"],
-      body: Archive(client: self.site.client, paths: places).response(slot))
-    response.headers[.contentDisposition] = Self.contentDisposition("attachment", name + ".tar")
-    return response
+    return Archive(client: self.site.client, paths: places).download(named: name, slot)
   }
 
   /// The `Content-Disposition` header (RFC 6266), with the file name in the encoding that supports every character.
@@ -194,6 +183,18 @@ struct FileResponse: Sendable {
 
   init(_ client: Client, _ path: String, _ info: FileInfo) {
     (self.client, self.path, self.info) = (client, path, info)
+  }
+
+  /// The response for a browser, which runs no code from the file.
+  func download(_ path: WebPath, _ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
+    let name = path.name ?? ""
+    let picture = MediaType.pictureType(name)
+    let isShown = picture.map(MediaType.isSafeToOpen) ?? false && !request.query.contains("save")
+    var response = try await self.response(request, slot)
+    response.headers[.contentType] = picture ?? "application/octet-stream"
+    response.headers[.contentDisposition] = FilesSite.contentDisposition(isShown ? "inline" : "attachment", name)
+    response.headers[.contentSecurityPolicy] = "default-src 'none'; style-src 'unsafe-inline'; sandbox"
+    return response
   }
 
   /// - Throws: an error if the file cannot be read. It is thrown before the response begins, so that the client

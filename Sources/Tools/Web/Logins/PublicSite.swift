@@ -17,11 +17,13 @@ struct PublicSite: Sendable {
 
   private let logins: LoginSites
   private let passwords: PasswordCheck
+  private let links: LinkSite
   private let sessions: SessionTable = SessionTable()
   private let requests: SharedLimit = SharedLimit(Self.requestCountMax)
 
   init(_ logins: LoginSites) {
     (self.logins, self.passwords) = (logins, PasswordCheck(logins))
+    self.links = LinkSite(logins: logins)
   }
 
   func answer(_ request: RequestHead, on connection: HTTPListener.Connection) async -> RequestHeadResult {
@@ -32,7 +34,7 @@ struct PublicSite: Sendable {
     guard request.scheme == "https" else { return .response(.plain(.forbidden, "Use https:// for this server.")) }
     if request.path.hasPrefix("/assets/") { return .response(Asset.response(request)) }
     await self.logins.reloadIfChanged()
-    // LinkSite
+    if request.path.hasPrefix(LinkSite.prefix) { return await self.links.answer(request) }
     if request.isFromOtherSite { return Self.otherSiteRefusal }
     if request.isForWebDAV { return await self.answerWebDAV(request, connection) }
     if request.path == LoginPage.path {

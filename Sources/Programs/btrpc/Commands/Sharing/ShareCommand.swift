@@ -18,6 +18,7 @@ struct ShareCommand: AsyncParsableCommand {
       """,
     subcommands: [
       ShareAddCommand.self, ShareListCommand.self, ShareRemoveCommand.self, ShareEndCommand.self,
+      ShareLinkCommand.self, ShareLinksCommand.self, ShareUnlinkCommand.self,
     ])
 }
 

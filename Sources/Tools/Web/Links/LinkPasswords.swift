@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import HTTPTypes
+internal import HummingbirdCore
+private import Synchronization
+internal import Trust
+
+/// Checks the passwords of links: from a form, which sets a cookie, or from Basic authentication with any name.
+final class LinkPasswords: Sendable {
+  private struct State {
+    /// Proofs of right passwords, so that each of them is hashed only once.
+    var accepted: Set<String> = []
+    var runningHashCount: Int = 0
+  }
+
+  private static let cookieName: String = "blocktree-link"
+  private static let formByteCountMax: Int = 4_096
+  private static let acceptedCountMax: Int = 4_096
+  private static let runningHashCountMax: Int = 4
+
+  private let secret: String = Secret.make()
+  private let attempts: AttemptLimiter = AttemptLimiter()
+  private let state: Mutex<State> = Mutex(State())
+
+  /// Nil if the visitor may use the link.
+  func refusal(of request: RequestHead, _ visit: LinkVisit) async -> Response? {
+    guard visit.top.link.hasPassword else { return nil }
+    if let cookie = request.cookie(Self.cookieName), Secret.areEqual(cookie, self.proof("cookie", visit)) { return nil }
+    guard let password = request.basicCredentials?.password else {
+      return LinkVisitorPage.passwordForm(request, wasWrong: false)
+    }
+    return await self.refusal(of: password, request, visit)
+  }
+
+  func answerForm(
+    _ content: RequestContent, _ request: RequestHead, _ visit: LinkVisit, returningTo inner: WebPath
+  ) async -> Response {
+    guard let bytes = try? await content.bytes(limit: Self.formByteCountMax),
+      let password = FormFields(encoded: bytes)?["password"]
+    else { return .plain(.badRequest, "The form is malformed.") }
+    if let refusal = await self.refusal(of: password, request, visit) { return refusal }
+    var response = Response.redirect(to: visit.token.urlPath + inner.encoded)
+    response.headers[.setCookie] =
+      "\(Self.cookieName)=\(self.proof("cookie", visit)); Path=\(visit.token.urlPath); Secure; HttpOnly; SameSite=Lax"
+    return response
+  }
+
+  private func refusal(of password: String, _ request: RequestHead, _ visit: LinkVisit) async -> Response? {
+    let key: String = visit.top.link.id + request.source
+    guard self.attempts.admit(key) else { return .tooManyAttempts }
+    let isRight: Bool? = await self.isRight(password, visit)
+    if isRight == false { return LinkVisitorPage.passwordForm(request, wasWrong: true) }
+    self.attempts.refund(key)
+    return isRight == nil ? LinkVisitorPage.unavailable : nil
+  }
+
+  /// Nil if the password cannot be checked now.
+  private func isRight(_ password: String, _ visit: LinkVisit) async -> Bool? {
+    guard (1...WebLinkToken.passwordByteCountMax).contains(password.utf8.count) else { return false }
+    let proof: String = self.proof("password " + password, visit)
+    if self.state.withLock({ $0.accepted.contains(proof) }) { return true }
+    let runningCount: Int = self.state.withLock { state in
+      state.runningHashCount += 1
+      return state.runningHashCount
+    }
+    defer { self.state.withLock { $0.runningHashCount -= 1 } }
+    guard runningCount <= Self.runningHashCountMax, let hash = try? await visit.token.hash(ofPassword: password) else {
+      return nil
+    }
+    guard Secret.areEqual(self.proof("\(hash)", visit), self.proof("\(visit.top.passwordHash)", visit)) else {
+      return false
+    }
+    self.state.withLock { state in
+      if state.accepted.count >= Self.acceptedCountMax { state.accepted = [] }
+      state.accepted.insert(proof)
+    }
+    return true
+  }
+
+  /// A digest that only this run of the server can compute, and that is valid for one link.
+  private func proof(_ statement: String, _ visit: LinkVisit) -> String {
+    let subject = Digest32(sha256: Array(visit.token.text.utf8) + visit.top.passwordHash + Array(statement.utf8))
+    return Digest32(sha256: Array(self.secret.utf8) + subject.bytes).description
+  }
+}

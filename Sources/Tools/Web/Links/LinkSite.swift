@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import HTTPTypes
+internal import HummingbirdCore
+
+/// Serves links to visitors without a login. Each request asks the domain again, with a login of the link's maker.
+final class LinkSite: Sendable {
+  static let prefix: String = WebLinkToken.pathPrefix
+
+  private let logins: LoginSites
+  private let passwords: LinkPasswords = LinkPasswords()
+  /// Requests can outlast their connections, so they need a limit of their own.
+  private let requests: TransferLimiter = TransferLimiter(countMax: 256)
+
+  init(logins: LoginSites) { self.logins = logins }
+
+  func answer(_ request: RequestHead) async -> RequestHeadResult {
+    guard let path = request.webPath(behind: String(Self.prefix.dropLast())),
+      let token = path.names.first.flatMap({ WebLinkToken(text: $0) })
+    else { return .response(LinkVisitorPage.notFound) }
+    guard ["GET", "HEAD", "POST"].contains(request.method) else { return .response(Self.readOnlyResponse) }
+    guard let slot = self.requests.reserveSlot() else { return .response(LinkVisitorPage.unavailable) }
+    defer { withExtendedLifetime(slot) {} }
+    do {
+      guard let visit = try await self.visit(token) else { return .response(LinkVisitorPage.notFound) }
+      let inner = WebPath(names: Array(path.names.dropFirst()))
+      if request.method == "POST" {
+        guard visit.top.link.hasPassword else { return .response(Self.readOnlyResponse) }
+        return .body { await self.passwords.answerForm($0, request, visit, returningTo: inner) }
+      }
+      // Check the password first, so that the status does not tell which names exist.
+      if let refusal = await self.passwords.refusal(of: request, visit) { return .response(refusal) }
+      var response: Response = try await visit.response(for: inner, request)
+      response.headers[.cacheControl] = "no-store"
+      if let robots = HTTPField.Name("X-Robots-Tag") { response.headers[robots] = "noindex, nofollow" }
+      return .response(response)
+    } catch {
+      // The error's own text could name paths and people of the domain.
+      let isAbsent: Bool = HTTPResponse.Status(error).kind == .clientError
+      return .response(isAbsent ? LinkVisitorPage.notFound : LinkVisitorPage.unavailable)
+    }
+  }
+
+  private static var readOnlyResponse: Response {
+    var response = Response.plain(.methodNotAllowed, "A link is read-only.")
+    response.headers[.allow] = "GET, HEAD"
+    return response
+  }
+
+  /// Nil if the maker has no valid login here.
+  private func visit(_ token: WebLinkToken) async throws -> LinkVisit? {
+    for site in self.logins.all {
+      guard let person = site.login?.person, token.isMade(by: person) else { continue }
+      do {
+        return LinkVisit(
+          client: site.client, transfers: site.linkTransferLimiter, token: token,
+          top: try await site.client.openWebLink(token))
+      } catch  where HTTPResponse.Status(error) == .forbidden {
+        // This login was removed from the domain. The maker may have another one.
+        continue
+      }
+    }
+    return nil
+  }
+}

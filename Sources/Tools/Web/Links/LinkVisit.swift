@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import HTTPTypes
+internal import HummingbirdCore
+internal import NIOCore
+private import Synchronization
+
+/// One request through a link. The domain finds each file, and the visit reads only the file with that id. So a name
+/// that becomes a symbolic link meanwhile leads nowhere.
+struct LinkVisit: Sendable {
+  /// A login of the link's maker.
+  let client: Client
+  let transfers: TransferLimiter
+  let token: WebLinkToken
+  /// The link's own target.
+  let top: LinkedFile
+
+  private static let entryCountMax: Int = 10_000
+  private static let recheckInterval: Duration = .seconds(1)
+
+  func response(for inner: WebPath, _ request: RequestHead) async throws -> Response {
+    guard let slot = self.transfers.reserveSlot(), let topPath = WebPath(tree: self.top.link.path) else {
+      return LinkVisitorPage.unavailable
+    }
+    defer { withExtendedLifetime(slot) {} }
+    let path = WebPath(names: topPath.names + inner.names)
+    let file: PathAndFileID = inner.names.isEmpty ? self.top.reference : try await self.find(inner)
+    let info: FileInfo = try await self.client.at(file).stat(path.text, followsLink: false)
+    let page = LinkVisitorPage(token: self.token, link: self.top.link, topName: topPath.name ?? "Files", inner: inner)
+    if info.type == .file {
+      // A browser gets a page for a link to a file. Otherwise it would go on showing the password form, or nothing.
+      if inner.names.isEmpty, request.acceptsPages, !request.query.contains("save") { return page.file(info) }
+      return self.endingWithLink(
+        try await FileResponse(self.client, path.text, info).download(path, request, slot), inner)
+    }
+    if request.query.contains("archive") {
+      let archive = Archive(client: self.client, paths: [path]) {
+        try await self.find(WebPath(names: Array($0.names.dropFirst(topPath.names.count))))
+      }
+      return self.endingWithLink(archive.download(named: path.name ?? "files", slot), inner)
+    }
+    var entries: [DirectoryEntry] = []
+    for try await entry in self.client.at(file).list(path.text, includesInfo: true) where entry.isOpenedByLinks {
+      guard entries.count < Self.entryCountMax else { return page.listing(entries, isTruncated: true) }
+      entries.append(entry)
+    }
+    return page.listing(entries, isTruncated: false)
+  }
+
+  private func find(_ inner: WebPath) async throws -> PathAndFileID {
+    try await self.client.openWebLink(self.token, innerPath: inner.text).reference
+  }
+
+  /// The link has stopped leading to a file that is being sent. Archives go on after errors of the domain, but not
+  /// after this one.
+  private struct LinkEnded: Error {}
+
+  private final class LastCheck: Sendable {
+    let time: Mutex<ContinuousClock.Instant> = Mutex(.now)
+  }
+
+  /// Breaks a download off when the link no longer leads to its path.
+  private func endingWithLink(_ response: Response, _ inner: WebPath) -> Response {
+    guard response.status.kind == .successful else { return response }
+    let lastCheck = LastCheck()
+    let checked: ResponseBody = response.body.map { buffer in
+      if lastCheck.time.withLock({ $0.duration(to: .now) }) >= Self.recheckInterval {
+        guard (try? await self.find(inner)) != nil else { throw LinkEnded() }
+        lastCheck.time.withLock { $0 = .now }
+      }
+      return buffer
+    }
+    let body = ResponseBody(contentLength: response.body.contentLength) { try await checked.write($0) }
+    return Response(status: response.status, headers: response.headers, body: body)
+  }
+}
+
+extension DirectoryEntry {
+  /// False for symbolic links and credentials.
+  var isOpenedByLinks: Bool { self.type == .file || self.type == .directory }
+}
