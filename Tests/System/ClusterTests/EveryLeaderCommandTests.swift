@@ -125,6 +125,9 @@ struct EveryLeaderCommandTests {
     Case(["cluster transfer"], #"until btrpc cluster transfer --to $leader; do sleep 0.1; done"#),
     Case(["cluster raise-format"], #"btrpc cluster raise-format | grep -q "format level 3""#),
     Case(
+      ["share link", "share links", "share unlink"],
+      #"link=$(btrpc share link $d/file) && btrpc share links | grep -q $d/file && btrpc share unlink $link"#),
+    Case(
       ["quota set", "quota list"],
       #"""
       btrpc mkdir $d/limited && btrpc quota set $d/limited 1M && btrpc quota list | grep -q $d/limited &&

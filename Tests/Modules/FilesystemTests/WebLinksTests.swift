@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeSchema
+import Foundation
+import Inodes
+import SectorStore
+import Sectors
+import SwiftProtobuf
+import TestClusters
+import TestDomains
+import TestSupport
+import Testing
+import Trust
+
+@testable import Filesystem
+
+/// A link that works for an hour.
+private struct MadeWebLink {
+  let maker: TestPrincipal
+  let digest: Data
+  let link: Blocktree_V1_WebLink
+
+  init(_ target: String, by maker: TestPrincipal, in filesystem: Filesystem) async throws {
+    let digest = Data((0..<32).map { _ in UInt8.random(in: 0...255) })
+    let request = Blocktree_V1_MakeWebLinkRequest.with {
+      ($0.path, $0.tokenDigest, $0.lifetimeSeconds) = (target, digest, 3_600)
+    }
+    (self.maker, self.digest) = (maker, digest)
+    self.link = try await WebLinks(filesystem).make(request, by: maker.credential)
+    #expect(try await WebLinks(filesystem).make(request, by: maker.credential) == self.link)
+  }
+
+  func opens(_ inner: String = "/", in filesystem: Filesystem, for caller: TestPrincipal? = nil) async throws -> Bool {
+    let request = Blocktree_V1_OpenWebLinkRequest.with { ($0.tokenDigest, $0.innerPath) = (self.digest, inner) }
+    do {
+      _ = try await WebLinks(filesystem).open(request, for: (caller ?? self.maker).credential)
+      return true
+    } catch FilesystemError.notFound {
+      return false
+    }
+  }
+}
+
+@Suite("Links for outsiders")
+struct WebLinksTests {
+  @Test("a link opens exactly the files that its maker may read at that moment", arguments: Seeds.first(2))
+  func changingRights(seed: UInt64) async throws {
+    var random = SeededRandom(seed: seed)
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
+      let ann = try domain.principal(.user, "/ann")
+      try await filesystem.add(ann)
+      let folders: [String] = ["/a", "/a/b", "/a/b/c"]
+      let files: [String] = folders.map { $0 + "/file" }
+      for folder in folders { try await filesystem.makeDirectory(folder) }
+      for file in files { try await filesystem.put(file, [1]) }
+      var links: [MadeWebLink] = []
+      for target in folders + files { links.append(try await MadeWebLink(target, by: ann, in: filesystem)) }
+      var outcomes: Set<Bool> = []
+      for _ in 0..<60 {
+        let (folder, file, owner) = (path(random.pick(folders)), random.pick(files), filesystem.asOwner)
+        // Some of these changes are refused, such as ending a share that does not exist.
+        switch random.number(0...7) {
+        case 0:
+          _ = try await filesystem.parts.shares.change(folder, .add([.init(path("/ann"), mayWrite: false)]), owner)
+        case 1: _ = try? await filesystem.parts.shares.change(folder, .remove([path("/ann")]), owner)
+        case 2: _ = try? await filesystem.parts.shares.change(folder, .end, owner)
+        case 3:
+          _ = try await filesystem.grantPermission(
+            path(file), to: .principal(path("/ann")), .read, withKey: false, owner)
+        case 4: _ = try? await filesystem.revoke(path(file), from: .principal(path("/ann")), owner)
+        case 5: try await filesystem.put(file, [2])
+        default:
+          var change = AttributeChange()
+          change.mode = Mode(truncating: random.pick([0o700, 0o711, 0o744, 0o755] as [UInt32]))
+          _ = try? await filesystem.setAttributes(random.bool() ? folder : path(file), follow: false, change, owner)
+        }
+        for file in files {
+          let mayRead: Bool = (try? await filesystem.get(file, as: ann.credential.identity)) != nil
+          outcomes.insert(mayRead)
+          for made in links where file.hasPrefix(made.link.path) {
+            let inner: String = made.link.isDirectory ? String(file.dropFirst(made.link.path.count)) : "/"
+            #expect(try await made.opens(inner, in: filesystem) == mayRead, Seeds.again(seed))
+          }
+        }
+      }
+      #expect(outcomes.count == 2, Seeds.again(seed))
+    }
+  }
+
+  @Test("a link follows no symbolic link, opens no other folder, and ends with its time or its maker")
+  func bounds() async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      let (ann, member) = (try domain.principal(.user, "/ann"), try #require(filesystem.member))
+      try await filesystem.add(ann)
+      for folder in ["/holiday", "/private"] {
+        try await filesystem.makeDirectory(folder)
+        try await filesystem.put("\(folder)/file", [1])
+      }
+      let folder = try await MadeWebLink("/holiday", by: ann, in: filesystem)
+      let file = try await MadeWebLink("/holiday/file", by: ann, in: filesystem)
+      #expect(try member.tasks.webLinks(withPrefix: "").map { $0.contains(Array("holiday".utf8)) } == [false, false])
+      #expect(try await !folder.opens(in: filesystem, for: domain.person))
+
+      _ = try await filesystem.makeSymbolicLink(
+        path("/holiday/out"), target: Array("/private".utf8), filesystem.asOwner)
+      for inner in ["/out", "/out/file"] { #expect(try await !folder.opens(inner, in: filesystem)) }
+      try await filesystem.move("/holiday", to: "/former")
+      try await filesystem.move("/private", to: "/holiday")
+      for made in [folder, file] { #expect(try await !made.opens(in: filesystem)) }
+      try await filesystem.move("/holiday", to: "/private")
+      try await filesystem.move("/former", to: "/holiday")
+      _ = try await filesystem.rekey(.root, filesystem.asOwner)
+      for made in [folder, file] { #expect(try await made.opens(in: filesystem)) }
+      try await filesystem.remove("/holiday/file")
+      try await filesystem.move("/private", to: "/holiday/file")
+      #expect(try await !file.opens(in: filesystem))
+
+      // A file's owner sees and withdraws the links of other makers.
+      try await filesystem.makeDirectory("/drop", mode: 0o777)
+      try await filesystem.put("/drop/own", [1], as: OperationContext(caller: ann.credential.identity))
+      let other = try await MadeWebLink("/drop/own", by: domain.person, in: filesystem)
+      #expect(try await WebLinks(filesystem).list(around: path("/drop"), for: ann.credential) == [other.link])
+      try await WebLinks(filesystem).withdraw(other.link.id, by: ann.credential)
+      #expect(try await !other.opens(in: filesystem))
+
+      let later: Filesystem = try await FilesystemParts(
+        sectors: member, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,
+        now: { folder.link.expiresNs }
+      ).core
+      #expect(try await !folder.opens(in: later))
+      try await filesystem.remove("/ann")
+      let successor = try domain.principal(.user, "/ann", serial: 20)
+      try await filesystem.add(successor)
+      #expect(try await !folder.opens(in: filesystem, for: successor))
+      _ = try await MadeWebLink("/holiday", by: successor, in: filesystem)
+      #expect(try member.tasks.webLinks(withPrefix: "").count == 1)
+    }
+  }
+
+  @Test("a link leads into another cluster, and survives its drain")
+  func drain() async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.makeDirectory("/site/folder")
+      try await site.siteFilesystem.put("/site/folder/file", [1])
+      let made = try await MadeWebLink("/site/folder", by: site.domain.person, in: site.rootFilesystem)
+      #expect(try await made.opens("/file", in: site.rootFilesystem))
+      try await site.drain()
+      #expect(try await made.opens("/file", in: site.rootFilesystem))
+    }
+  }
+}

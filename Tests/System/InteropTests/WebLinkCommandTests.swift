@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("Links over HTTPS", .timeLimit(.minutes(10)), .timed)
+struct WebLinkCommandTests {
+  @Test("a link serves its folder and nothing else, until it is withdrawn or its maker loses access")
+  func links() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      #"""
+      export BLOCKTREE_LOGINS=$PWD/logins
+      ann() { btrpc --profile ann "$@"; }
+      get() { curl --silent --insecure --noproxy '*' --path-as-is "$@"; }
+      is() { test "$(get --output answer --write-out '%{http_code}' "${@:2}")" = $1; }
+      { btrpc share link / 2>&1 || true; } | grep raise-format
+      btrpc cluster raise-format
+      btrpc user add /ann --create-profile ann
+      btrpc mkdir -p /team/trip/sub /team/trip/closed
+      btrpc share add /team /ann
+      btrpc share add /team/trip/closed /owner
+      for file in trip/sub/note trip/page.html; do echo public | btrpc put - /team/$file; done
+      for file in beside trip/closed/file; do echo SECRET | btrpc put - /team/$file; done
+      btrpc ln -s /team/beside /team/trip/out
+      btrpc login add /ann
+      btrpc --json web --listen 127.0.0.1:0 >served 2>web.log &
+      until test -s served; do kill -0 $!; sleep 0.05; done
+
+      folder=$(ann share link /team/trip)
+      is 200 $folder
+      grep page.html answer
+      (! grep -E 'team|/out' answer)
+      test "$(get --range 1-3 $folder/sub/note)" = ubl
+      get --head $folder/page.html | grep -i '^content-disposition: attachment'
+      for path in ../beside %2e%2e/beside ..%2fbeside out closed/file; do is 404 $folder/$path; done
+      is 405 --request DELETE $folder/sub/note
+      is 200 "$folder?archive"
+      test "$(tar -xOf answer trip/sub/note)" = public
+      (! grep -aE 'SECRET|team' answer)
+
+      file=$(echo sesame | ann share link /team/trip/sub/note --password-stdin)
+      echo replaced | btrpc put - /team/trip/sub/note
+      is 401 $file
+      is 401 --user :wrong $file
+      test "$(get --user :sesame $file)" = replaced
+      is 303 --cookie-jar jar --data password=sesame $file
+      is 200 --cookie jar $file
+      get --data password= --output /dev/null --write-out '%{http_code}\n' "$file?[1-30]" | grep 429
+      btrpc share unlink $file
+      is 404 --cookie jar $file
+      (! btrpc share unlink $file)
+
+      # The download waits for its reader, and is larger than all buffers on the way.
+      truncate --size 48M large
+      btrpc put large /team/large
+      large=$(ann share link /team/large)
+      { get $large || touch broken; } | { head -c 1; ann share unlink $large; sleep 1; cat; } >/dev/null
+      test -e broken
+
+      btrpc share remove /team /ann
+      is 404 $folder/sub/note
+      btrpc share links | grep 'no access'
+      kill $!
+      """#)
+    _ = try await process.stop()
+  }
+}
