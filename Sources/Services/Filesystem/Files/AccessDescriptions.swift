@@ -4,6 +4,7 @@ internal import BlocktreeSchema
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
+internal import Transport
 internal import Trust
 
 /// Describes how the directories above a file affect access to it. A client cannot find that out by itself, because

@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 internal import Trees
+internal import Trust
 
 /// Warns if a change of permissions does less than it seems to. Call it after the change.
 ///
