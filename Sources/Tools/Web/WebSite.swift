@@ -29,19 +29,6 @@ struct WebSite: Sendable {
     self.domainStatusCache = DomainStatusCache(trees.client, profileDirectory)
   }
 
-  /// Whether everyone may enter a directory, by the modes of all directories on its path. Nil counts as the root
-  /// directory.
-  func isEnterableByAll(_ directory: WebPath?) async -> Bool {
-    // Check the root first, because most domains are closed there.
-    for count in 0...(directory?.names.count ?? 0) {
-      let place = WebPath(names: Array(directory?.names.prefix(count) ?? []))
-      guard let info = try? await self.client.stat(place.text), info.mode.rawValue & 0o011 == 0o011 else {
-        return false
-      }
-    }
-    return true
-  }
-
   /// Answers a request on the loopback interface.
   func answer(_ request: RequestHead, _ verdict: AccessGuard.Verdict) async -> RequestHeadResult {
     switch verdict {
@@ -79,6 +66,7 @@ struct WebSite: Sendable {
       return await LinksPage(site: self, path: path).answer(request)
     }
     switch request.path {
+    case "/" where self.login != nil: return .response(await StartPage(site: self).response(request))
     case "/": return .response(.redirect(to: "/files" + self.startPath.encoded))
     case "/domain" where self.login == nil: return .response(await DomainPage(site: self).response(request))
     case "/people" where self.login == nil: return .response(await PeoplePage(site: self).response(request))

@@ -66,24 +66,6 @@ struct RenderingTests {
     #expect(names(.size) == ["z", "A", "c", "b"])
   }
 
-  @Test("The page says which principals can read a file")
-  func readers() {
-    #expect(ReadAccessSummary(info(mode: 0o644), isReached: true).text == "everybody")
-    #expect(ReadAccessSummary(info(mode: 0o644), isReached: false).text == "all who can enter the directory")
-    #expect(ReadAccessSummary(info(mode: 0o600), isReached: true).text == "/people/ann")
-    #expect(
-      ReadAccessSummary(info(mode: 0o640), isReached: true).readers == [.owner("/people/ann"), .group("/people")])
-    let access = [
-      AccessEntry(path: "/people/bob", isGroup: false, permission: 4),
-      AccessEntry(path: "/people/eve", isGroup: false, permission: 2),
-    ]
-    #expect(ReadAccessSummary(info(mode: 0o600, access: access), isReached: true).text == "/people/ann, /people/bob")
-    #expect(ReadAccessSummary(info(access: access), isReached: true).text == "3 people or groups")
-    // Permissions for others do not apply to the group.
-    #expect(ReadAccessSummary(info(mode: 0o604), isReached: true).text == "/people/ann, all outside /people")
-    #expect(ReadAccessSummary(info(mode: 0o604, group: "/"), isReached: true).text == "/people/ann, anonymous callers")
-  }
-
   @Test("Sharing with everyone includes the group, and its end includes the group of all principals")
   func sharing() {
     #expect(info(mode: 0o600).modeOpenToAll == 0o644)
@@ -191,7 +173,7 @@ struct RenderingTests {
       .init(path: path, expires: Timestamp(seconds: now.seconds + days * 86_400, fraction: 0))
     }
     var ann = person("/people/ann", days: 300)
-    ann.rights = [.init(directory: "/projects", kind: .permission(6))]
+    ann.rights = [.init(directory: "/projects", kind: .permission(7))]
     let list = DomainPeopleList(people: [ann, person("/people/bob", days: 3), person("/people/eve", days: -1)])
     let html = source(PeopleView(list).html(now: now))
     #expect(html.matches(of: /class="warned"/).count == 1 && html.matches(of: /class="failed"/).count == 1)
@@ -220,6 +202,15 @@ struct RenderingTests {
     }
     #expect(self.kinds(group: "/", [entry(5)]) == [])
     #expect(self.kinds(group: "/", [entry(7)]) == [.permission(7)])
+  }
+
+  @Test("In a shared folder, roles are listed instead of ownership and modes")
+  func roles() {
+    var folder = info(.directory, mode: 0o777, owner: "/people/ann")
+    folder.share = FolderShare(manager: "/eve", members: [.init(person: "/people/bob", mayWrite: false)])
+    #expect(PeopleSearch.kinds(of: "/people/ann", folder) == [])
+    #expect(PeopleSearch.kinds(of: "/people/bob", folder) == [.member(mayWrite: false)])
+    #expect(PeopleSearch.kinds(of: "/eve", folder) == [.manager])
   }
 
   @Test("Only text gets a preview")

@@ -110,10 +110,18 @@ package struct DomainPeopleList: Sendable {
     package var problem: String?
     /// Ownership, keys and permissions that name this principal, and permissions of a group that contains it.
     package var rights: [Right] = []
+    package var devices: [Device] = []
 
     package init(path: String, expires: Timestamp? = nil, problem: String? = nil) {
       (self.path, self.expires, self.problem) = (path, expires, problem)
     }
+  }
+
+  package struct Device: Sendable {
+    package var name: String
+    package var isLogin: Bool
+    package var expires: Timestamp?
+    package var problem: String?
   }
 
   package struct Right: Hashable, Sendable {
@@ -122,6 +130,9 @@ package struct DomainPeopleList: Sendable {
       /// A sum of 4 for read, 2 for write, 1 for execute.
       case permission(UInt8)
       case key
+      /// Chooses the members of a shared folder.
+      case manager
+      case member(mayWrite: Bool)
     }
 
     package var directory: String

@@ -96,7 +96,7 @@ extension Asset {
       .preview img { display: block; margin: 0 auto; max-width: 100%; max-height: 70vh; border-radius: 8px; }
       p.preview, pre.preview { background: var(--card); border: 1px solid var(--line); border-radius: 12px; padding: 1rem; }
       pre.preview { max-height: 60vh; overflow: auto; white-space: pre-wrap; overflow-wrap: anywhere; }
-      .cards { display: grid; grid-template-columns: repeat(auto-fit, minmax(19rem, 1fr)); gap: 1rem; align-items: start; }
+      .cards { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(19rem, 100%), 1fr)); gap: 1rem; align-items: start; margin: 1rem 0; }
       .cards > section { background: var(--card); border: 1px solid var(--line); border-radius: 12px; padding: 1rem 1.25rem; }
       .cards h2 { margin-top: 0; }
       .cards ul { margin: .5rem 0; padding-inline-start: 1.2rem; }
@@ -107,6 +107,22 @@ extension Asset {
       .facts { display: grid; grid-template-columns: max-content 1fr; gap: .3rem 1.25rem; margin: 0; }
       .facts dt { color: var(--soft); }
       .facts dd { margin: 0; overflow-wrap: anywhere; }
+
+      .cards > section, .notice, .hint { min-width: 0; overflow-wrap: anywhere; }
+      ul.rows, ul.holders { list-style: none; padding: 0; }
+      .rows li { display: flex; gap: .3rem .6rem; align-items: center; justify-content: space-between; flex-wrap: wrap; padding: .55rem 0; }
+      .rows li + li { border-top: 1px solid var(--line); }
+      .rows form { margin: 0; }
+      .rows .name { flex: 1 1 auto; }
+      .holders li { padding: .2rem 0; }
+      .holders .hint { display: block; }
+      .choices { flex: 1 1 100%; max-height: 16rem; overflow: auto; }
+      .choices label { display: flex; flex-wrap: nowrap; padding: .4rem 0; }
+      .badge { background: var(--raised); color: var(--soft); border-radius: 99px; padding: .2rem .8rem; }
+      summary { cursor: pointer; color: var(--accent); padding: .3rem 0; }
+      form.stack { flex-direction: column; flex-wrap: nowrap; align-items: stretch; gap: .9rem; max-width: 22rem; }
+      form.stack label { flex-direction: column; flex-wrap: nowrap; align-items: stretch; gap: .2rem; }
+      .logout button { border: 0; padding-inline: .5rem; color: var(--soft); font-weight: 400; }
 
       .drop main { outline: 3px dashed var(--accent); outline-offset: -6px; border-radius: 12px; }
       #uploads, .jobs, .findings, .processes, .tree, .tree ul, .rights { list-style: none; padding: 0; margin: 0; }
@@ -160,7 +176,27 @@ extension Asset {
       @media (max-width: 62rem) { .tools .hint { display: none; } }
       @media (max-width: 44rem) {
         .files td:nth-child(4), .files th:nth-child(4), .files td:nth-child(5), .files th:nth-child(5), nav .user { display: none; }
-        .aside { margin: 0; }
+        /* Safari zooms in on fields with smaller text. */
+        body { font-size: 16px; }
+        main { padding-inline: .75rem; }
+        header { gap: .2rem; padding-inline: .75rem; }
+        header:has(nav) strong { font-size: 0; height: 1.5rem; }
+        nav { gap: 0; }
+        .logout { margin-inline-start: auto; }
+        input:not([type=checkbox]), select, button, .button { padding-block: .45rem; }
+        .aside, .tools form { margin: 0; order: 1; flex: 1 1 100%; flex-wrap: nowrap; }
+        .aside input, .tools form input { flex: 1; min-width: 0; }
+        th, td { padding: .55rem .35rem; }
+        .files td.number, .files td:last-child:not(:first-child) { width: 1%; font-size: .85em; }
+        .people thead { display: none; }
+        .people tr, .removed tr { display: flex; flex-wrap: wrap; padding: .4rem; }
+        .people tr + tr, .removed tr + tr { border-top: 1px solid var(--line); }
+        .people td, .removed td, .removed th { border: 0; padding-block: .15rem; }
+        .removed thead { background: var(--raised); }
+        .people td, .removed td:last-child { flex: 1 1 100%; }
+        .removed td input { flex: 1; width: 0; }
+        .people td:first-child { font-weight: 600; }
+        .people td:nth-child(2):has(time)::before { content: "Certificate until "; }
       }
       """)
 }

@@ -33,20 +33,24 @@ package struct PeopleView: Sendable {
 
   package func html(now: Timestamp) -> HTML {
     let rows = self.list.people.map { person in
-      var end = person.expires.map { HTML.time($0) } ?? .none
-      if let expires = person.expires, expires.seconds < now.seconds + Int64(Self.expiryWarningSeconds) {
-        end = HTML("span", ["class": expires < now ? "failed" : "warned"], end)
+      let devices: [HTML] = person.devices.map { device in
+        HTML(
+          "li", [:], device.isLogin ? "Login " : "Device ", .name(device.name), ", until ",
+          Self.validity(device.expires, device.problem, now: now))
       }
-      let problem = person.problem.map { HTML("div", ["class": "failed"], .text(Terminal.escaped($0))) }
       let rights = person.rights.prefix(Self.rightCountMax).map { Self.right($0) }
       let more = person.rights.count - rights.count
       return HTML(
-        "tr", [:], HTML("td", [:], .name(person.path)), HTML("td", [:], end, problem ?? .none),
+        "tr", [:], HTML("td", [:], .name(person.path)),
+        HTML("td", [:], Self.validity(person.expires, person.problem, now: now)),
+        HTML("td", [:], HTML("ul", ["class": "rights"], devices)),
         HTML(
           "td", [:],
           HTML("ul", ["class": "rights"], .all(rights), more > 0 ? HTML("li", [:], .text("and \(more) more")) : .none)))
     }
-    let heads = ["Person", "Certificate until", "Permissions"].map { HTML("th", ["scope": "col"], .text($0)) }
+    let heads = ["Person", "Certificate until", "Devices", "Permissions"].map {
+      HTML("th", ["scope": "col"], .text($0))
+    }
     let table = HTML(
       "table", ["class": "people"], HTML("thead", [:], HTML("tr", [:], .all(heads))), HTML("tbody", [:], .all(rows)))
     let note =
@@ -56,8 +60,16 @@ package struct PeopleView: Sendable {
       HTML("p", ["class": "hint"], .text(note)),
       .all(self.list.omissions.map { HTML("p", ["class": "hint"], .text(Terminal.escaped($0))) }),
       HTML(
-        "p", [:], "To add a person, run ", HTML("code", [:], "btrpc user add /people/NAME --create-profile DIR"),
-        "."))
+        "p", [:], "To add a person, run ", HTML("code", [:], "btrpc user invite /NAME"), ". With ",
+        HTML("code", [:], "--device laptop"), ", it adds a device of that person."))
+  }
+
+  private static func validity(_ expires: Timestamp?, _ problem: String?, now: Timestamp) -> HTML {
+    var end = expires.map { HTML.time($0) } ?? .none
+    if let expires, expires.seconds < now.seconds + Int64(Self.expiryWarningSeconds) {
+      end = HTML("span", ["class": expires < now ? "failed" : "warned"], end)
+    }
+    return .all(end, problem.map { HTML("div", ["class": "failed"], .text(Terminal.escaped($0))) } ?? .none)
   }
 
   private static func right(_ right: DomainPeopleList.Right) -> HTML {
@@ -65,11 +77,13 @@ package struct PeopleView: Sendable {
       switch right.kind {
       case .owner: "owns "
       case .key: "has the key of "
+      case .manager: "shares "
+      case .member(let mayWrite): mayWrite ? "member of " : "read-only member of "
+      case .permission(let bits) where bits & 1 == 0: "has a grant without x for "
       case .permission(let bits):
         [(4, "read"), (2, "write")].filter { bits & $0.0 != 0 }.map(\.1).joined(separator: " and ") + " "
       }
-    let path = WebPath(tree: right.directory) ?? .root
-    let place = WebPath(names: path.names, meansDirectory: true)
+    let place = WebPath(directory: right.directory) ?? .root
     return HTML(
       "li", [:], .text(what), HTML("a", ["href": "/files\(place.encoded)?about"], .name(right.directory)))
   }

@@ -52,31 +52,12 @@ struct FileActions: Sendable {
           throw BlocktreeError(code: .unimplemented, message: "The process runs a release that has no trash.")
         }
       }
-    case "open", "close":
-      return await self.changeAndRedirect(first, then: first, page: "about") {
-        let info = try await client.stat(first.text)
-        let mode = action == "open" ? info.modeOpenToAll : info.modeClosedToAll
-        try await client.setAttributes(first.text, AttributeChanges(mode: mode))
-      }
-    case "grant", "revoke":
-      guard let principal = form["principal"], principal.utf8.first == UInt8(ascii: "/") else {
-        return self.noticePage(.badRequest, "The person, process or group must be a path, such as /people/bob.")
-      }
-      return await self.changeAndRedirect(first, then: first, page: "about") {
-        if action == "revoke" {
-          _ = try await client.revoke(first.text, from: principal, isGroup: form.contains("group"))
-          return
-        }
-        let isDirectory = try await client.stat(first.text).type == .directory
-        let permission = (form["permission"].flatMap(UInt8.init) ?? 4) & 6 | (isDirectory ? 1 : 0)
-        _ = try await client.grant(
-          first.text, to: principal, isGroup: form.contains("group"), permission: permission,
-          withKey: form.contains("key"))
-      }
     case "forget":
       form["job"].flatMap { Int($0) }.map(self.site.jobs.forget)
       return .redirect(to: "/files" + first.encoded)
-    default: return nil
+    default:
+      guard let action = AccessActions.Action(rawValue: action) else { return nil }
+      return await AccessActions(site: self.site, path: first, form: form).response(to: action, self.request)
     }
   }
 

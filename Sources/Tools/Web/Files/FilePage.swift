@@ -15,14 +15,22 @@ struct FilePage: Sendable {
 
   func response(_ request: RequestHead) async -> Response {
     let preview = self.info.type == .directory ? .none : await self.preview()
-    let isReached = await self.site.isEnterableByAll(self.path.parent)
+    var report: AccessReport?
+    let access: HTML
+    do {
+      let found: AccessReport = try await self.site.client.access(to: self.path.text)
+      (report, access) = (found, await AccessSection(site: self.site, path: self.path, report: found).html())
+    } catch {
+      access = self.site.notice(ErrorText.sentence(for: error, about: self.path.text, isNew: false))
+    }
+    let mayMove: Bool = await self.mayMove()
     return self.site.page(
       request, self.path.name ?? "/", Breadcrumbs(self.path).html(),
       JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
-      HTML("p", ["class": "actions"], self.downloadButton, self.trashButton), preview,
       HTML(
-        "div", ["class": "cards"], self.detailsSection, self.readersSection(isReached),
-        self.site.isReadOnly || self.path.name == nil ? .none : self.renameAndRemoveForms))
+        "p", ["class": "actions"], self.downloadButton, await SharePage.button(for: report, self.site),
+        self.site.login == nil ? .none : LinksPage.button(for: self.path), self.trashButton), preview,
+      HTML("div", ["class": "cards"], self.detailsSection, access, mayMove ? self.renameAndRemoveForms : .none))
   }
 
   private var downloadButton: HTML {
@@ -75,56 +83,12 @@ struct FilePage: Sendable {
     return HTML("section", [:], HTML("h2", [:], "Details"), HTML("dl", ["class": "facts"], .all(list)))
   }
 
-  // MARK: Readers
-
-  private func readersSection(_ isEnterableByAll: Bool) -> HTML {
-    let readers = ReadAccessSummary(self.info, isReached: isEnterableByAll).readers.map { reader -> HTML in
-      switch reader {
-      case .everybody: HTML("li", [:], "Everyone who can reach a process")
-      case .visitors: HTML("li", [:], "All who can enter the directory")
-      case .owner(let path): HTML("li", [:], .name(path), ", the owner")
-      case .group(let path): HTML("li", [:], "All in ", .name(path))
-      case .principal(let path): HTML("li", [:], .name(path))
-      case .nonMembers("/"): HTML("li", [:], "Anonymous callers")
-      case .nonMembers(let path): HTML("li", [:], "All outside ", .name(path))
-      }
-    }
-    let keys = self.info.readcaps.map { HTML("li", [:], .name($0), ", with a key of its own") }
-    let note =
-      "People with the key of a directory above can also read it. All others must be able to enter the directory."
-    return HTML(
-      "section", ["class": "access"], HTML("h2", [:], "Who may read"), HTML("ul", [:], .all(readers + keys)),
-      HTML("p", ["class": "hint"], .text(note)), self.site.isReadOnly ? .none : self.accessForms)
-  }
-
-  private var accessForms: HTML {
-    // Show both buttons if only some callers can read the file, such as everyone with a credential.
-    let open = HTML.form("open", [self.path], .button("Let everyone read"))
-    let close = HTML.form("close", [self.path], .button("Stop sharing with everyone"))
-    let entries = self.info.access.map { entry in
-      let letters = [(4, "r"), (2, "w"), (1, "x")].map { entry.permission & $0.0 != 0 ? $0.1 : "-" }.joined()
-      return HTML(
-        "li", [:], .text("\(letters) "), .name(entry.path), .text(entry.isGroup ? " and all below " : " "),
-        .form(
-          "revoke", [self.path], HTML("input", ["type": "hidden", "name": "principal", "value": entry.path]),
-          entry.isGroup ? HTML("input", ["type": "hidden", "name": "group", "value": "1"]) : .none, .button("Revoke")))
-    }
-    let options = [("4", "read"), ("6", "read and write")].map { HTML("option", ["value": $0.0], .text($0.1)) }
-    let grant = HTML.form(
-      "grant", [self.path],
-      HTML(
-        "label", [:], "Person, process or group",
-        HTML("input", ["name": "principal", "required": "", "placeholder": "/people/bob"])),
-      HTML("label", [:], "may", HTML("select", ["name": "permission"], .all(options))),
-      HTML("label", [:], HTML("input", ["type": "checkbox", "name": "group"]), "and all below it"),
-      HTML("label", [:], HTML("input", ["type": "checkbox", "name": "key"]), "with the key"), .button("Grant"))
-    let (isOpen, isClosed) = (self.info.mode == self.info.modeOpenToAll, self.info.mode == self.info.modeClosedToAll)
-    return .all(
-      isOpen ? .none : open, isClosed ? .none : close,
-      entries.isEmpty ? .none : HTML("ul", ["class": "entries"], .all(entries)), grant)
-  }
-
   // MARK: Actions
+
+  private func mayMove() async -> Bool {
+    guard !self.site.isReadOnly, let parent = self.path.parent else { return false }
+    return (try? await self.site.client.access(to: parent.text).callerMayWrite) ?? false
+  }
 
   private var renameAndRemoveForms: HTML {
     let name = self.path.name ?? ""

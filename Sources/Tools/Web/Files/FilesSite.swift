@@ -50,6 +50,9 @@ struct FilesSite: Sendable {
       if info.type == .directory, request.query.contains("removed") {
         return try await RemovedFilesPage(site: self.site, path: path).response(request)
       }
+      if info.type == .directory, request.query.contains("share") {
+        return try await SharePage(site: self.site, path: path).response(request)
+      }
       if info.type == .directory, !request.query.contains("about") {
         return try await ListingPage(site: self.site, path: path, info: info).response(request)
       }
@@ -58,7 +61,7 @@ struct FilesSite: Sendable {
       }
       return await FilePage(site: self.site, path: path, info: info).response(request)
     } catch {
-      return self.site.errorPage(error, about: path.text, request)
+      return await StartPage(site: self.site).response(inPlaceOf: path, after: error, request)
     }
   }
 

@@ -25,9 +25,12 @@ struct ListingPage: Sendable {
       entries.append(entry)
     }
     let order = request.query["sort"].flatMap(FileTable.Order.init) ?? .name
+    // The names are useful even if the readers are unknown.
+    let access: AccessReport? = try? await self.site.client.access(to: self.path.text)
+    let isReadOnly: Bool = self.site.isReadOnly || access?.callerMayWrite == false
     let table = FileTable(
-      directory: self.path, entries: entries, order: order, isReadOnly: self.site.isReadOnly,
-      isOpenToAll: await self.site.isEnterableByAll(self.path))
+      directory: self.path, entries: entries, order: order, isReadOnly: isReadOnly, access: access,
+      links: await .find(around: access?.path ?? self.path.text, self.site.client))
     let note = isTruncated ? "Only \(Self.entryCountMax) names are shown; to see all, use 'btrpc ls'." : nil
     let stale =
       self.info.isStale
@@ -36,7 +39,8 @@ struct ListingPage: Sendable {
       request, self.path.name ?? "Files", Breadcrumbs(self.path).html(),
       JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
       .all([note, stale].compactMap(\.self).map(self.site.notice)),
-      self.toolbar, await self.spaceLimit, HTML("ul", ["id": "uploads", "aria-live": "polite"]),
+      access.map(SharePage.summary) ?? .none, await self.toolbar(access, isReadOnly: isReadOnly),
+      await self.spaceLimit, HTML("ul", ["id": "uploads", "aria-live": "polite"]),
       HTML("div", ["id": "listing", "data-changes": "/changes" + self.path.encoded], table.html()))
   }
 
@@ -59,7 +63,7 @@ struct ListingPage: Sendable {
     }
   }
 
-  private var toolbar: HTML {
+  private func toolbar(_ access: AccessReport?, isReadOnly: Bool) async -> HTML {
     // The search field is hidden until the page's script shows it.
     let filter = HTML(
       "input",
@@ -67,7 +71,9 @@ struct ListingPage: Sendable {
     )
     let removed = HTML("a", ["href": "?removed"], "Removed files")
     return HTML(
-      "section", ["class": "tools", "aria-label": "Tools"], self.site.isReadOnly ? .none : self.creationForms,
+      "section", ["class": "tools", "aria-label": "Tools"],
+      isReadOnly ? HTML("span", ["class": "badge"], "Read-only") : self.creationForms,
+      await SharePage.button(for: access, self.site), self.site.login == nil ? .none : LinksPage.button(for: self.path),
       HTML("span", ["class": "aside"], filter, removed))
   }
 
@@ -119,15 +125,16 @@ package struct FileTable: Sendable {
   let entries: [DirectoryEntry]
   let order: Order
   let isReadOnly: Bool
-  let isEnterableByAll: Bool
+  let access: AccessReport?
+  let links: UsableLinks
 
-  /// - Parameter isOpenToAll: whether everyone may enter the directory.
+  /// - Parameter access: the report for the directory; nil if it is unknown.
   package init(
     directory: WebPath, entries: [DirectoryEntry], order: Order = .name, isReadOnly: Bool = false,
-    isOpenToAll: Bool = true
+    access: AccessReport? = nil, links: UsableLinks = .empty
   ) {
     (self.directory, self.order, self.isReadOnly) = (directory, order, isReadOnly)
-    self.isEnterableByAll = isOpenToAll
+    (self.access, self.links) = (access, links)
     // Convert each name to lower case once, not for each comparison.
     let keyed = entries.map { (entry: $0, key: $0.name.lowercased()) }
     self.entries = keyed.sorted { Self.isBefore($0, $1, order) }.map(\.entry)
@@ -204,7 +211,8 @@ package struct FileTable: Sendable {
       HTML("td", ["class": "number"], isDirectory ? .none : .text(Format.size(info.size))),
       HTML("td", [:], .time(info.modified)),
       HTML(
-        "td", [:], .text(Terminal.escaped(ReadAccessSummary(info, isReached: self.isEnterableByAll).text))),
+        "td", [:],
+        .text(Terminal.escaped(self.access?.entry(entry.name, info).map(self.links.readersText) ?? "see Details"))),
       HTML("td", [:], about))
   }
 }

@@ -14,13 +14,15 @@ struct RemovedFilesPage: Sendable {
     let entries = try await self.site.client.trash(of: self.path.text, includesInfo: true)
     // The user may not be allowed to see a directory above, whose setting could apply.
     let kept = try? await self.site.client.removedFileRetentionSeconds(of: self.path)
+    let access: AccessReport? = try? await self.site.client.access(to: self.path.text)
     let table = RemovedFilesTable(directory: self.path, entries: entries, isReadOnly: self.site.isReadOnly)
     return self.site.page(
       request, "Removed from \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
       HTML("h2", [:], "Removed from here"), table.html(),
       self.site.isReadOnly ? .none : .form("undo-removal", [self.path], .button("Undo the last removal here or below")),
-      HTML("p", [:], .text(RetentionTime.sentence(kept))), self.site.isReadOnly ? .none : self.retentionForm(kept))
+      HTML("p", [:], .text(RetentionTime.sentence(kept))),
+      self.site.isReadOnly || access?.callerMayManage == false ? .none : self.retentionForm(kept))
   }
 
   private func retentionForm(_ currentSeconds: UInt32?) -> HTML {

@@ -49,6 +49,14 @@ extension HTML {
     HTML("time", ["datetime": time.description], .text(Format.time(time)))
   }
 
+  static func hint(_ sentence: String) -> HTML {
+    HTML("p", ["class": "hint"], .text(Terminal.escaped(sentence)))
+  }
+
+  static func hidden(_ name: String, _ value: String?) -> HTML {
+    HTML("input", ["type": "hidden", "name": name, "value": value])
+  }
+
   /// A form that changes files. `action` names the change. `places` are sent with it, encoded as on the page.
   static func form(_ action: String, _ places: [WebPath], _ content: HTML...) -> HTML {
     let hidden = places.map { HTML("input", ["type": "hidden", "name": "place", "value": $0.encoded]) }

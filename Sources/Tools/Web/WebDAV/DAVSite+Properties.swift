@@ -13,10 +13,21 @@ extension DAVSite {
     guard let propertyRequest = try DAVProperties.PropertyRequest(body) else { throw Refusal(.badRequest) }
     let depth = request.headers["depth"] ?? "infinity"
     guard depth == "0" || depth == "1" else { throw Refusal(.forbidden, "propfind-finite-depth") }
+    do {
+      return try await self.properties(of: path, propertyRequest, includesEntries: depth == "1")
+    } catch {
+      return try await DAVClosedDirectory(path: path, folders: .find(below: path, after: error, self.client))
+        .response(propertyRequest, includesEntries: depth == "1")
+    }
+  }
+
+  private func properties(
+    of path: WebPath, _ propertyRequest: DAVProperties.PropertyRequest, includesEntries: Bool
+  ) async throws -> Response {
     let info = try await self.client.stat(path.text)
     let place = WebPath(names: path.names, meansDirectory: info.type == .directory)
     let first = try await self.responseElement(place, info, propertyRequest)
-    guard depth == "1", info.type == .directory else { return .multiStatus([first]) }
+    guard includesEntries, info.type == .directory else { return .multiStatus([first]) }
     // Read the first page before the response begins, so that a missing permission can still set the status.
     let page = try await self.client.listPage(path.text, includesInfo: true)
     let response = ResponseBody { writer in
@@ -89,6 +100,11 @@ extension DAVSite {
         missing += DAVProperties.element(name, "")
       }
     }
+    return Self.responseElement(path, found: found, missing: missing)
+  }
+
+  /// The element `D:response` for the elements of the properties that a file has and lacks.
+  static func responseElement(_ path: WebPath, found: String, missing: String) -> String {
     var text = "<D:response><D:href>\(Self.href(path))</D:href>"
     if !found.isEmpty || missing.isEmpty { text += Self.propertyStatusElement(found, .ok) }
     if !missing.isEmpty { text += Self.propertyStatusElement(missing, .notFound) }

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Administration
+internal import Trees
+internal import BlocktreeClient
+internal import HTTPTypes
+internal import HummingbirdCore
+
+/// Performs the forms that change access to a file, and shows the same warnings as the command line.
+struct AccessActions: Sendable {
+  enum Action: String {
+    case open, close, grant, revoke, share, unshare
+  }
+
+  let site: WebSite
+  let path: WebPath
+  let form: FormFields
+
+  private struct InvalidForm: Error {
+    let sentence: String
+  }
+
+  func response(to action: Action, _ request: RequestHead) async -> Response {
+    do {
+      let warnings: [String] = try await self.perform(action)
+      let next: String = "/files\(self.path.encoded)?\(action == .share || action == .unshare ? "share" : "about")"
+      if warnings.isEmpty { return .redirect(to: next) }
+      return self.site.page(
+        request, "Done", HTML("h1", [:], "Done. Please note:"),
+        .all(warnings.map { self.site.notice(Terminal.escaped($0)) }),
+        HTML(
+          "p", ["class": "actions"], HTML("a", ["class": "button main", "id": "continue", "href": next], "Continue")))
+    } catch let error as InvalidForm {
+      return self.site.page(request, "This did not work", status: .badRequest, self.site.notice(error.sentence))
+    } catch {
+      return self.site.errorPage(error, about: self.path.text, request)
+    }
+  }
+
+  /// - Returns: the warnings.
+  private func perform(_ action: Action) async throws -> [String] {
+    let (client, path, isGroup): (Client, String, Bool) = (
+      self.site.client, self.path.text, self.form.contains("group")
+    )
+    let advice = AccessAdvice(client)
+    switch action {
+    case .open, .close:
+      let info: FileInfo = try await client.stat(path)
+      let mode: FileMode = action == .open ? info.modeOpenToAll : info.modeClosedToAll
+      try await client.setAttributes(path, AttributeChanges(mode: mode))
+      return await advice.afterModeChange(path)
+    case .grant:
+      let principal: String = try self.principal()
+      let isDirectory: Bool = try await client.stat(path).type == .directory
+      let permission: UInt8 = (self.form["permission"].flatMap(UInt8.init) ?? 4) & 6 | (isDirectory ? 1 : 0)
+      _ = try await client.grant(
+        path, to: principal, isGroup: isGroup, permission: permission, withKey: self.form.contains("key"))
+      return await advice.afterGrant(path, to: principal, isGroup: isGroup, permission: permission)
+    case .revoke:
+      let principal: String = try self.principal()
+      let before: FileInfo? = try? await client.stat(path)
+      _ = try await client.revoke(path, from: principal, isGroup: isGroup)
+      return await advice.afterRevoke(path, from: principal, isGroup: isGroup, before: before)
+    case .share:
+      _ = try await client.share(path, with: self.people(), readOnly: self.form["role"] != "writer")
+      return await advice.afterSharing(path)
+    case .unshare:
+      let people: [String] = try self.people()
+      _ = try await client.unshare(path, from: people)
+      return await advice.afterUnsharing(path, people: people)
+    }
+  }
+
+  private func principal() throws -> String {
+    guard let principal = self.form["principal"], principal.utf8.first == UInt8(ascii: "/") else {
+      throw InvalidForm(sentence: "The person, process or group must be a path, such as /bob.")
+    }
+    return principal
+  }
+
+  /// The people chosen from the list, and the typed one.
+  private func people() throws -> [String] {
+    // Phone keyboards add a space after a word.
+    var typed: Substring = (self.form["other"] ?? "").drop(while: \.isWhitespace)
+    while typed.last?.isWhitespace == true { typed.removeLast() }
+    guard let chosen = self.form.paths("person"), let other = WebPath(tree: "/\(typed)"),
+      !chosen.isEmpty || other != .root
+    else { throw InvalidForm(sentence: "Choose a person, or type a name such as /bob.") }
+    return (chosen + (other == .root ? [] : [other])).map(\.text)
+  }
+}

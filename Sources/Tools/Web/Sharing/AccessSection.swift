@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// The part of a file's page that lists its readers and writers, with forms for its mode and access list.
+struct AccessSection: Sendable {
+  let site: WebSite
+  let path: WebPath
+  let report: AccessReport
+
+  private var info: FileInfo { self.report.info }
+
+  func html() async -> HTML {
+    HTML(
+      "section", ["class": "access"], await HolderList(client: self.site.client, report: self.report).html(),
+      SharePage.summary(self.report),
+      self.site.isReadOnly || !self.report.callerMayManage ? .none : self.forms)
+  }
+
+  private var forms: HTML {
+    guard self.report.isShared else { return .all(self.modeForms, self.entries, self.grantForm) }
+    // In a shared folder, modes and the access lists of directories have no effect.
+    return self.info.type == .directory ? .none : .all(self.entries, self.grantForm)
+  }
+
+  /// Has both buttons if only some callers can read the file, such as everyone with a credential.
+  private var modeForms: HTML {
+    .all(
+      self.info.mode == self.info.modeOpenToAll ? .none : .form("open", [self.path], .button("Let everyone read")),
+      self.info.mode == self.info.modeClosedToAll
+        ? .none : .form("close", [self.path], .button("Stop sharing with everyone")))
+  }
+
+  private var entries: HTML {
+    let rows: [HTML] = self.info.access.map { entry in
+      let letters = [(4, "r"), (2, "w"), (1, "x")].map { entry.permission & $0.0 != 0 ? $0.1 : "-" }.joined()
+      return HTML(
+        "li", [:], HTML("span", [:], .text(letters + (entry.isGroup ? " all people in " : " ")), .name(entry.path)),
+        .form(
+          "revoke", [self.path], .hidden("principal", entry.path), entry.isGroup ? .hidden("group", "1") : .none,
+          .button("Revoke")))
+    }
+    return rows.isEmpty ? .none : HTML("ul", ["class": "rows"], .all(rows))
+  }
+
+  private var grantForm: HTML {
+    let options = [("4", "read"), ("6", "read and write")].map { HTML("option", ["value": $0.0], .text($0.1)) }
+    let key = HTML("label", [:], HTML("input", ["type": "checkbox", "name": "key"]), "with the key")
+    let form = HTML.form(
+      "grant", [self.path],
+      HTML(
+        "label", [:], "Person, process or group",
+        HTML("input", ["name": "principal", "required": "", "placeholder": "/bob", "autocapitalize": "none"])),
+      HTML("label", [:], HTML("input", ["type": "checkbox", "name": "group"]), "is a directory of people"),
+      HTML("label", [:], "may", HTML("select", ["name": "permission"], .all(options))),
+      self.site.login == nil ? key : .none, .button("Grant"))
+    let note: String = "The files in this folder do not inherit a grant. To work on them together, share the folder."
+    return HTML(
+      "details", [:], HTML("summary", [:], "Grant access"), self.info.type == .directory ? .hint(note) : .none, form)
+  }
+}

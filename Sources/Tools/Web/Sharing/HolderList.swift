@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// The answer of `btrpc access`, as a part of a page.
+struct HolderList: Sendable {
+  let client: Client
+  let report: AccessReport
+
+  func html() async -> HTML {
+    let links: [WebLink]? = await UsableLinks.find(around: self.report.path, self.client).covering(self.report.path)
+    let holders: [AccessHolder] = self.report.holders
+    let people: [HTML] = holders.filter { !$0.isSystem }.map { Self.row($0.who, $0.rights, .name($0.why)) }
+    let outsiders: [HTML] = (links ?? []).map { link in
+      Self.row(
+        "holders of a link", "read",
+        .all("to ", .name(link.path), ", by ", .name(link.maker), ", until ", .time(link.expires)))
+    }
+    var notes: [String] = self.report.notes
+    if links == nil {
+      notes.append("More people may have access: the links could not be listed.")
+    } else if !self.report.callerMayManage {
+      notes.append("Other readers may have made links that you cannot see.")
+    }
+    let system: [String] = holders.filter(\.isSystem).map { "\($0.who) (\($0.rights))" }
+    if !system.isEmpty { notes.append("Parts of the domain itself: \(system.joined(separator: ", ")).") }
+    return .all(
+      HTML("h2", [:], "Who may read"), HTML("ul", ["class": "holders"], people + outsiders), .all(notes.map(HTML.hint)))
+  }
+
+  private static func row(_ holder: String, _ rights: String, _ reason: HTML) -> HTML {
+    HTML("li", [:], HTML("strong", [:], .name(holder)), .text(": \(rights) "), HTML("span", ["class": "hint"], reason))
+  }
+}

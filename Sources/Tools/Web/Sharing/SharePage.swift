@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Administration
+internal import BlocktreeClient
+internal import HTTPTypes
+internal import HummingbirdCore
+
+/// The page that shares a folder, and lists and removes its members.
+struct SharePage: Sendable {
+  let site: WebSite
+  let path: WebPath
+
+  func response(_ request: RequestHead) async throws -> Response {
+    let report: AccessReport = try await self.site.client.access(to: self.path.text)
+    let mayShare: Bool = await Self.mayShare(report, self.site)
+    return self.site.page(
+      request, "Share \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
+      HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
+      HTML(
+        "div", ["class": "cards"], self.membersSection(report, mayShare: mayShare),
+        mayShare ? await self.additionSection(report) : .none,
+        HTML("section", [:], await HolderList(client: self.site.client, report: report).html())))
+  }
+
+  /// The button that opens this page, if the caller may share the folder.
+  static func button(for report: AccessReport?, _ site: WebSite) async -> HTML {
+    guard let report, await self.mayShare(report, site) else { return .none }
+    return HTML("a", ["class": "button", "href": "?share"], "Share")
+  }
+
+  /// A line that leads to the members of the share that contains a file; empty outside shared folders.
+  static func summary(_ report: AccessReport) -> HTML {
+    guard let folder = report.sharedFolder, let path = WebPath(directory: folder.path) else { return .none }
+    return HTML(
+      "p", ["class": "hint"], "Shared with the ",
+      HTML("a", ["href": "/files\(path.encoded)?share"], "members of ", .name(folder.path)), ".")
+  }
+
+  /// Decides only which forms appear. The node checks each change.
+  private static func mayShare(_ report: AccessReport, _ site: WebSite) async -> Bool {
+    guard !site.isReadOnly, report.callerMayManage, report.info.type == .directory, report.path != "/" else {
+      return false
+    }
+    // Inside a share, owning a subfolder is not enough.
+    guard let outer = report.sharedFolder, report.info.share == nil else { return true }
+    return (try? await site.client.access(to: outer.path).callerMayManage) ?? false
+  }
+
+  private func membersSection(_ report: AccessReport, mayShare: Bool) -> HTML {
+    let heading = HTML("h2", [:], "Members")
+    guard let share = report.info.share else {
+      let state: HTML = report.sharedFolder == nil ? HTML("p", [:], "This folder is not shared.") : Self.summary(report)
+      return HTML("section", [:], heading, state)
+    }
+    func row(_ person: String, _ role: String, _ forms: HTML) -> HTML {
+      HTML("li", [:], HTML("span", [:], .name(person), " ", HTML("span", ["class": "hint"], .text(role))), forms)
+    }
+    let rows: [HTML] = share.members.map { member in
+      let form = HTML.form(
+        "unshare", [self.path], .hidden("person", WebPath(tree: member.person)?.encoded),
+        HTML(
+          "button",
+          [
+            "type": "submit", "formaction": "/do/share", "name": "role", "value": member.mayWrite ? "reader" : "writer",
+          ],
+          member.mayWrite ? "Make read-only" : "Let write"), .button("Remove", kind: "danger"))
+      return row(member.person, member.mayWrite ? "reads and writes" : "only reads", mayShare ? form : .none)
+    }
+    return HTML(
+      "section", ["id": "members"], heading,
+      HTML("ul", ["class": "rows"], row(share.manager, "chooses the members", .none), .all(rows)))
+  }
+
+  private func additionSection(_ report: AccessReport) async -> HTML {
+    let present: [String] =
+      report.info.share.map { [$0.manager] + $0.members.map(\.person) } ?? [self.site.client.profile.person ?? "/"]
+    let excluded: Set<WebPath> = Set(present.compactMap(WebPath.init(tree:)))
+    // The user can type the people that the search does not find.
+    let people: [String] = (try? await PeopleSearch(self.site.client).nearbyPeople()) ?? []
+    let choices: [HTML] = people.compactMap(WebPath.init(tree:)).filter { !excluded.contains($0) }.map { person in
+      HTML(
+        "label", [:], HTML("input", ["type": "checkbox", "name": "person", "value": person.encoded]),
+        .name(person.text))
+    }
+    let roles = [("writer", "read and write"), ("reader", "only read")].map {
+      HTML("option", ["value": $0.0], .text($0.1))
+    }
+    let note: String =
+      "Members get everything in this folder, now and later."
+      + (report.info.share == nil ? " Sharing closes it to everyone else, except holders of a key." : "")
+    return HTML(
+      "section", ["id": "share"], HTML("h2", [:], "Share with"), .hint(note),
+      .form(
+        "share", [self.path], choices.isEmpty ? .none : HTML("div", ["class": "choices"], .all(choices)),
+        HTML(
+          "label", [:], choices.isEmpty ? "Person" : "Another person",
+          HTML("input", ["name": "other", "maxlength": "4096", "placeholder": "/name", "autocapitalize": "none"])),
+        HTML("label", [:], "They may", HTML("select", ["name": "role"], .all(roles))), .button("Share", kind: "main")))
+  }
+}
