@@ -154,6 +154,7 @@ extension TableTests {
         $0.isCutOff = true
       }
     },
+    PathCall("FilesystemService/ChangeShare") { path in Blocktree_V1_ChangeShareRequest.with { $0.path = path } },
     PathCall("FilesystemService/Drain") { path in Blocktree_V1_DrainRequest.with { $0.path = path } },
     PathCall("FilesystemService/ListShares") { path in Blocktree_V1_ListSharesRequest.with { $0.path = path } },
     PathCall("FilesystemService/ListTasks") { path in Blocktree_V1_ListTasksRequest.with { $0.path = path } },

@@ -117,6 +117,7 @@ final class Domain: Sendable {
           let domain = try Domain(
             cluster, people, rootOwner: rootOwner, directoryOwner: directoryOwner,
             doors: [.front: 0, .vault: try #require(vault.first), .gateway: gateway])
+          if isSharing { try await SharedFolderCalls.prepare(domain) }
           try await domain.running { try await Self.$open.withValue(domain) { try await body() } }
         }
       }

@@ -10,7 +10,7 @@ import Testing
 struct EveryLeaderCallTests {
   @Test("callers get what the table allows no matter which member leads")
   func calls() async throws {
-    try await Domain.with(members: 3) {
+    try await Domain.with(members: 3, isSharing: true) {
       let domain = try Domain.current
       for leader in usually([domain.cluster.members[1]], soak: domain.cluster.members) {
         try await domain.cluster.transferLeadership(to: leader)

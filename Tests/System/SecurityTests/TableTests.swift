@@ -13,7 +13,7 @@ struct TableCase: Sendable, CustomTestStringConvertible {
 
   var testDescription: String { "\(self.call.name): \(self.row.what)" }
 
-  static let all: [TableCase] = Table.calls.flatMap { rows in
+  static let all: [TableCase] = (Table.calls + Table.inSharedFolders).flatMap { rows in
     SchemaCall.named(rows.name).map { call in rows.rows.map { TableCase(call: call, row: $0) } } ?? []
   }
 }

@@ -26,7 +26,8 @@
 /// | `gues` | a person whose credential another cluster stores |
 /// | `anon` | an anonymous caller |
 enum Table {
-  static let calls = filesystem + sectors + clusters + members + neighbours + invitations + everyServer
+  static let calls: [CallRows] =
+    filesystem + changingShares + sectors + clusters + members + neighbours + invitations + everyServer
 
   static func isOpenToLogins(_ call: SchemaCall) -> Bool {
     let parts: [String] = [

@@ -1,0 +1,272 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Inodes
+import Sectors
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+/// A person without keys who asks for the trash. Each content is one byte.
+private struct Person: Sendable {
+  let filesystem: Filesystem
+  var request: OperationContext
+
+  init(_ name: String, _ filesystem: Filesystem) {
+    self.filesystem = filesystem
+    self.request = OperationContext(caller: .principal(path(name)))
+    (self.request.replacementTrashPolicy, self.request.defaultSecondsInTrash) = (.filesAndEmptyDirectories, 86_400)
+  }
+
+  @discardableResult
+  func change(_ folder: String, _ change: ShareChange) async throws -> Shares.Outcome {
+    try await self.filesystem.parts.shares.change(path(folder), change, self.request)
+  }
+
+  @discardableResult
+  func share(_ folder: String, _ people: String..., mayWrite: Bool = true) async throws -> Shares.Outcome {
+    try await self.change(folder, .add(people.map { Share.Member(path($0), mayWrite: mayWrite) }))
+  }
+
+  func mkdir(_ directories: String..., mode: UInt32 = 0o777) async throws {
+    for directory in directories { try await self.filesystem.makeDirectory(directory, mode: mode, as: self.request) }
+  }
+
+  func save(_ file: String, _ contents: UInt8..., mode: UInt32 = 0o600) async throws {
+    for content in contents { try await self.filesystem.put(file, [content], mode: mode, as: self.request) }
+  }
+
+  func move(_ from: String, _ to: String, exchanges: Bool = false) async throws {
+    _ = try await self.filesystem.rename(
+      path(from), to: path(to), noReplace: false, exchanges: exchanges, inheriting: .groupAndAccessList, self.request)
+  }
+
+  func link(_ from: String, _ to: String) async throws {
+    _ = try await self.filesystem.makeLink(path(from), as: path(to), self.request)
+  }
+
+  func remove(_ file: String) async throws {
+    try await self.filesystem.remove(path(file), expecting: .any, keeping: .withContents, self.request)
+  }
+
+  func grant(_ file: String, to person: String, withKey: Bool = false) async throws {
+    _ = try await self.filesystem.grantPermission(
+      path(file), to: .principal(path(person)), .read, withKey: withKey, self.request)
+  }
+
+  func read(_ file: String) async throws -> UInt8? {
+    do {
+      return try await self.filesystem.get(file, as: self.request.caller).first
+    } catch FilesystemError.permissionDenied {
+      return nil
+    }
+  }
+
+  /// The paths of the items in a directory's trash by their contents: all, or the versions of one file.
+  func kept(in directory: String, of name: String? = nil) async throws -> [UInt8: String] {
+    let page = try await self.filesystem.list(
+      path(directory), after: [], count: 100, withInfo: true, inTrash: true, for: self.request.caller)
+    var items: [UInt8: String] = [:]
+    for entry in page.entries where name == nil || entry.trash?.versionOf?.description == name {
+      let item = "\(directory)/\(entry.name)"
+      if let content = try await self.read(item) { items[content] = item }
+    }
+    return items
+  }
+}
+
+private func expectRefusal(
+  _ refusal: ShareRefusal, sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void
+) async {
+  await #expect(throws: FilesystemError.shareRefused(refusal), sourceLocation: sourceLocation) { try await body() }
+}
+
+private func expectDenial(sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void) async {
+  await #expect(throws: FilesystemError.permissionDenied, sourceLocation: sourceLocation) { try await body() }
+}
+
+@Suite("Making shares, and moving files across their borders")
+struct ShareConsentTests {
+  /// All people may write `/p`. Ann shares `/p/team` with Bob. `/cy` is a third person.
+  private func with(
+    _ body: (_ ann: Person, _ bob: Person, _ owner: Person, InProcessDomain) async throws -> Void
+  ) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
+      for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
+      let (ann, owner) = (Person("/ann", filesystem), Person("/owner", filesystem))
+      try await owner.mkdir("/p")
+      try await ann.mkdir("/p/team")
+      try await ann.share("/p/team", "/bob")
+      try await body(ann, Person("/bob", filesystem), owner, domain)
+    }
+  }
+
+  @Test("Only the manager and the owner of / change a share, and only for people")
+  func members() async throws {
+    try await self.with { ann, bob, owner, domain in
+      let again = try await ann.share("/p/team", "/bob", "/ann")
+      #expect(again.info.share == again.former && again.info.rules.mode.rawValue == 0o700)
+      #expect(again.keyHolders == [path("/owner")])
+      for name in ["/bbo", "\(domain.process.credential.path)"] {
+        await expectRefusal(.notAPerson(path(name))) { try await ann.share("/p/team", name) }
+        await expectRefusal(.notAPerson(path(name))) { try await ann.change("/p/team", .remove([path(name)])) }
+      }
+      await expectRefusal(.manager) { try await owner.change("/p/team", .remove([path("/ann")])) }
+      await expectRefusal(.manager) { try await ann.share("/p/team", "/ann", mayWrite: false) }
+      await expectRefusal(.root) { try await owner.share("/", "/ann") }
+      try await bob.mkdir("/p/team/d")
+      try await bob.save("/p/team/d/f", 1)
+      await expectRefusal(.notShared) { try await ann.change("/p/team/d", .remove([path("/bob")])) }
+      await expectRefusal(.grantOnDirectory) { try await bob.grant("/p/team/d", to: "/cy") }
+      await expectDenial { try await bob.share("/p/team/d", "/cy") }
+      await expectDenial { try await bob.change("/p/team", .end) }
+
+      let credential = try domain.principal(.user, "/p/team/d/eve").file.bytes
+      await expectDenial { _ = try await bob.filesystem.addCredential(credential, bob.request) }
+      _ = try await ann.filesystem.addCredential(credential, ann.request)
+      await expectDenial { try await bob.remove("/p/team/d/eve") }
+
+      #expect(try await owner.change("/p/team", .remove([path("/bob")])).info.share?.members == [])
+      #expect(try await bob.read("/p/team/d/f") == nil)
+      #expect(try await ann.change("/p/team", .end).info.share == nil)
+      #expect(try await bob.read("/p/team/d/f") == 1)
+    }
+  }
+
+  @Test("Another owner's file enters a share only through that owner or the owner of /")
+  func consent() async throws {
+    try await self.with { ann, bob, owner, _ in
+      func bobs(_ file: String) -> ShareRefusal { .consent(file: file, owner: path("/bob")) }
+      try await ann.mkdir("/p/d", "/p/d/e")
+      try await ann.save("/p/team/own", 1)
+      try await bob.save("/p/d/e/f", 2, mode: 0o622)
+      await expectRefusal(bobs("f")) { try await ann.move("/p/d/e/f", "/p/team/f") }
+      await expectRefusal(bobs("f")) { try await ann.move("/p/team/own", "/p/d/e/f", exchanges: true) }
+      await expectRefusal(bobs("f")) { try await ann.link("/p/d/e/f", "/p/team/f") }
+      await expectRefusal(bobs("d/e/f")) { try await ann.move("/p/d", "/p/team/d") }
+      try await ann.remove("/p/d/e/f")
+      await expectRefusal(bobs("d/e/f (in the trash)")) { try await ann.share("/p/d") }
+      let item = try #require(try await bob.kept(in: "/p/d/e")[2])
+      await expectRefusal(bobs("f")) { try await ann.move(item, "/p/team/f") }
+      #expect(try await owner.share("/p/d").info.share?.members == [Share.Member(path("/ann"), mayWrite: true)])
+      #expect(try await ann.read(item) == 2)
+
+      try await ann.mkdir("/p/blind", mode: 0o333)
+      try await bob.save("/p/blind/f", 3)
+      await expectRefusal(.consent(file: nil, owner: nil)) { try await ann.share("/p/blind") }
+      try await bob.move("/p/blind/f", "/p/team/f")
+      #expect(try await ann.read("/p/team/f") == 3)
+      // Bob's consent covers Ann's other shares, but not those of another manager.
+      try await ann.share("/p/blind", "/cy")
+      try await ann.move("/p/team/f", "/p/blind/f")
+      await expectRefusal(bobs("f")) { try await ann.move("/p/blind/f", "/p/d/f") }
+    }
+  }
+
+  @Test("Only the manager nests shares, or gives a file names on both sides")
+  func nestingAndLinks() async throws {
+    try await self.with { ann, bob, _, _ in
+      try await bob.mkdir("/p/d", "/p/d/inner", "/p/e")
+      try await bob.share("/p/d/inner", "/cy")
+      try await Person("/cy", bob.filesystem).save("/p/d/inner/f", 1)
+      await expectRefusal(.sharedFolder(file: "d/inner")) { try await bob.move("/p/d", "/p/team/d") }
+      try await ann.move("/p/d/inner", "/p/team/inner")
+      #expect(try await ann.read("/p/team/inner/f") == nil)
+      await expectDenial { try await ann.change("/p/team/inner", .end) }
+      await expectRefusal(.consent(file: "inner/f", owner: path("/cy"))) { try await bob.change("/p/team/inner", .end) }
+
+      try await bob.save("/p/e/f", 2)
+      await expectRefusal(.otherNames(file: "f")) { try await bob.link("/p/e/f", "/p/team/f") }
+      try await bob.link("/p/e/f", "/p/g")
+      await expectRefusal(.otherNames(file: "g")) { try await bob.move("/p/g", "/p/team/g") }
+      await expectRefusal(.otherNames(file: "e/f")) { try await bob.move("/p/e", "/p/team/e") }
+      try await bob.move("/p/g", "/p/e/g")
+      try await bob.move("/p/e", "/p/team/e")
+      try await bob.move("/p/team/e/g", "/p/team/g")
+      await expectRefusal(.otherNames(file: "e/f")) { try await bob.move("/p/team/e", "/p/e") }
+      await expectRefusal(.otherNames(file: "g")) { try await bob.link("/p/team/g", "/p/g") }
+      try await ann.link("/p/team/g", "/p/g")
+    }
+  }
+
+  @Test("Members share one history, which opens nothing to removed members, and no private drafts")
+  func history() async throws {
+    try await self.with { ann, bob, _, _ in
+      try await bob.save("/p/f", 1, 2)
+      try await bob.move("/p/f", "/p/team/f")
+      #expect(try await ann.kept(in: "/p/team").isEmpty)
+      #expect(try await bob.kept(in: "/p").keys.sorted() == [1])
+      try await bob.grant("/p/team/f", to: "/bob", withKey: true)
+      try await bob.grant("/p/team/f", to: "/cy")
+      try await ann.save("/p/team/new", 3)
+      try await ann.move("/p/team/new", "/p/team/f")
+      try await ann.change("/p/team", .remove([path("/bob")]))
+      let version = try #require(try await ann.kept(in: "/p/team", of: "f")[2])
+      for file in [version, "/p/team/f"] { #expect(try await bob.read(file) == nil) }
+      await expectDenial { _ = try await bob.kept(in: "/p/team") }
+      try await ann.move(version, "/p/team/f", exchanges: true)
+      #expect(try await Person("/cy", ann.filesystem).read("/p/team/f") == 2)
+      #expect(try await bob.read("/p/team/f") == nil)
+      try await ann.share("/p/team", "/bob")
+      try await bob.remove("/p/team/f")
+      try await ann.move(try #require(try await ann.kept(in: "/p/team")[2]), "/p/team/f")
+      #expect(try await bob.kept(in: "/p/team", of: "f").keys.sorted() == [3])
+    }
+  }
+
+  @Test("No change at any moment of a gateway's rename brings a closed file into a share", arguments: [false, true])
+  func races(movesFolder: Bool) async throws {
+    try await self.with { ann, bob, _, domain in
+      let (gate, process, group) = (Gate(), domain.process, try #require(ann.filesystem.member))
+      let gateway = try await FilesystemParts(
+        gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
+        identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+        neighbours: RemoteLookups(), now: presentTime)
+      let remote = Person("/ann", gateway.core)
+      for moment in 0..<200 {
+        let (folder, file, moved) = ("/p/d\(moment)", "/p/f\(moment)", "/p/team/d\(moment)")
+        try await ann.mkdir(folder, "\(folder)/e")
+        try await bob.save(file, 1)
+        gate.interrupt(after: moment) {
+          if movesFolder { try? await ann.move(file, "\(folder)/e/f") } else { _ = try? await ann.share(folder) }
+        }
+        try? await movesFolder ? remote.move(folder, moved) : remote.move(file, "\(folder)/e/f")
+        for place in [folder, moved] { #expect((try? await ann.read("\(place)/e/f")) == nil, "moment \(moment)") }
+        if !gate.endInterruption() { return #expect(moment > 3) }
+      }
+      Issue.record("The rename does not end.")
+    }
+  }
+
+  @Test("A folder can be shared with more directories than a commit can have records")
+  func largeTree() async throws {
+    try await self.with { ann, _, _, _ in
+      try await ann.mkdir("/p/d")
+      try await withThrowingDiscardingTaskGroup { tasks in
+        for number in 0...SectorLimits.commitRecordsMax { tasks.addTask { try await ann.mkdir("/p/d/\(number)") } }
+      }
+      #expect(try await ann.share("/p/d", "/bob").info.share != nil)
+    }
+  }
+
+  @Test("Shares apply in a delegated directory, and survive its drain")
+  func drain() async throws {
+    try await DelegatedSite.with { site in
+      for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
+      try await site.rootFilesystem.add(site.domain.principal(.user, "/ann"))
+      try await Person("/owner", site.rootFilesystem).share("/site", "/ann")
+      let (ann, owner) = (Person("/ann", site.siteFilesystem), Person("/owner", site.siteFilesystem))
+      try await ann.mkdir("/site/inner", "/site/open")
+      try await ann.save("/site/inner/f", 1)
+      try await owner.save("/site/open/f", 2)
+      try await owner.share("/site/inner")
+      try await site.drain()
+      let later = Person("/ann", site.rootFilesystem)
+      #expect(try await later.read("/site/inner/f") == nil)
+      #expect(try await later.read("/site/open/f") == 2)
+    }
+  }
+}
