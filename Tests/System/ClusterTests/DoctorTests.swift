@@ -51,7 +51,12 @@ struct DoctorTests {
         "- no backups are scheduled with this profile",
         "  schedule some, unless they are made in another way: btrpc backup schedule FOLDER",
       ]
-      try await Self.eventuallySays(cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + unkept)
+      let open: [String] = [
+        "- anonymous callers can read /, and all files with default modes outside closed and shared folders",
+        "  shut them out, unless the domain is meant to be public: btrpc chmod o= /",
+      ]
+      try await Self.eventuallySays(cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + unkept + open)
+      try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")
       let site = try await cluster.add(1, to: "/site")
       try await Self.eventuallySays(

@@ -133,6 +133,13 @@ struct EveryLeaderCommandTests {
       btrpc mkdir $d/limited && btrpc quota set $d/limited 1M && btrpc quota list | grep -q $d/limited &&
       btrpc df $d/limited | grep -q $d/limited && btrpc quota set $d/limited off
       """#),
+    Case(
+      ["share add", "share list", "share remove", "share end", "access"],
+      #"""
+      btrpc user add $d/member --create-profile member$n && btrpc mkdir $d/team && btrpc share add $d/team $d/member &&
+      btrpc share list | grep -q $d/member && btrpc access $d/team | grep -q $d/member &&
+      btrpc share remove $d/team $d/member && btrpc share end $d/team
+      """#),
     Case(["cluster scrub"], #"btrpc cluster scrub --wait --quiet"#),
     Case(
       ["cluster backup", "cluster verify-backup"],

@@ -215,7 +215,7 @@ struct StoredBackupTests {
     #expect(run.contains("kept: made 20") && run.contains("as a trial: nothing is missing"), "\(run)")
     #expect(try await self.shell.succeed("btrpc backup run").isEmpty)
     #expect(try await self.shell.succeed("btrpc backup list kept | wc -l").hasPrefix("2"))
-    let well = try await self.shell.run("btrpc doctor")
+    let well = try await self.shell.run("btrpc chmod o= / && btrpc doctor")
     #expect(well.status == 0 && well.lines == ["All is well: 1 process in 1 cluster"], "\(well)")
 
     // Take the backup disk away. No folder is made in its place, and backups go on when the disk is back.

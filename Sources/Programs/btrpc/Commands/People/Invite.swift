@@ -39,7 +39,6 @@ struct InviteOptions: ParsableArguments {
   private struct Joined: Encodable {
     var joined: String
     var kind: String
-    var folder: String?
   }
 
   /// Prints a code, and waits until the invited person or process has joined.
@@ -75,11 +74,10 @@ struct InviteOptions: ParsableArguments {
       }
     }
     self.terms.warnOfReplacement(about: path)
-    let folder: String? = makesFolder ? await PrivateFolder(person: package.path).create(client) : nil
+    if makesFolder { await PrivateFolder(person: package.path).create(client) }
     if json {
       let name = if case .user = kind { "user" } else { "process" }
-      try CommandOutput.write(
-        try JSONOutput.text(Joined(joined: package.path, kind: name, folder: folder), pretty: false) + "\n")
+      try CommandOutput.write(try JSONOutput.text(Joined(joined: package.path, kind: name), pretty: false) + "\n")
     } else {
       try CommandOutput.printLine("\(package.path) has joined")
     }

@@ -9,14 +9,12 @@ struct PrivateFolder {
   var path: String { "\(self.person)-files" }
 
   /// Creates the folder, and prints the result on standard error. Never changes an existing folder.
-  ///
-  /// - Returns: the path, if the person has the folder now.
-  func create(_ client: Client) async -> String? {
+  func create(_ client: Client) async {
     do {
       if let info = try? await client.stat(self.path, followsLink: false) {
-        if info.type == .directory, info.owner == self.person { return self.path }
+        if info.type == .directory, info.owner == self.person { return }
         CommandOutput.printNote("\(self.person) got no private folder, as \(self.path) exists already")
-        return nil
+        return
       }
       let made: FileInfo = try await client.makeDirectory(self.path, mode: 0o700)
       do {
@@ -27,13 +25,11 @@ struct PrivateFolder {
         throw error
       }
       CommandOutput.printNote("\(self.person) has the private folder \(self.path)")
-      return self.path
     } catch {
       let (folder, owner): (String, String) = (ShellWord.quoted(self.path), ShellWord.quoted("\(self.person):/"))
       CommandOutput.printNote("\(self.person) got no private folder: \(ErrorText.sentence(for: error))")
       CommandOutput.printNote(
         "the owner of / can make one: btrpc mkdir -m 0700 \(folder) && btrpc chown \(owner) \(folder)")
-      return nil
     }
   }
 }
