@@ -37,6 +37,8 @@ struct MountErrnoTests {
     #expect(self.number(.limitReached, ["limit": "open files"]) == ENFILE)
     #expect(self.number(.limitReached, ["limit": "4096", "quota_directory": "/home"]) == EDQUOT)
     #expect(self.number(.limitReached, ["limit": "4096", "quota_owner": "/ann"]) == EDQUOT)
+    #expect(self.number(.shareRefused, ["cause": "CONSENT"]) == EXDEV)
+    #expect(self.number(.shareRefused, ["cause": "SHARED_FOLDER"]) == EPERM)
     let moved = ["limit": "4096", "field": "files in a directory that moves between limits"]
     #expect(self.number(.limitReached, moved) == EXDEV)
   }

@@ -54,6 +54,15 @@ struct OwnershipTests {
     #expect(number("/team", 0o640) == team)
   }
 
+  @Test("A saved file in a share does not inherit the grant that its former owner gave itself")
+  func savedInShare() {
+    var former: FileInfo = self.info(owner: "/eve", group: "/", mode: 0o644)
+    former.access = ["/eve", "/bob"].map { .init(path: $0, isGroup: false, permission: 4) }
+    former.sharePermission = 7
+    let changes = self.info(owner: "/ann", group: "/", mode: 0o644).changesFromReplacedFile(replacing: former)
+    #expect(changes?.access?.map(\.path) == ["/bob"])
+  }
+
   @Test("The shown mode permits nothing that the process would refuse")
   func permissions() throws {
     let (ann, bob) = (try TreePath(parsing: "/people/ann"), try TreePath(parsing: "/people/bob"))

@@ -141,7 +141,13 @@ package struct Creations: Sendable {
   }
 
   private func isMissing(_ path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> Bool {
-    try await self.core.resolvedPath(of: path, for: caller, follow: true).found == nil
+    do throws(FilesystemError) {
+      return try await self.core.resolvedPath(of: path, for: caller, follow: true).found == nil
+    } catch {
+      // A folder that is shared with the caller can lie below a closed directory.
+      guard case .permissionDenied = error else { throw error }
+      return false
+    }
   }
 
   package func makeSymbolicLink(

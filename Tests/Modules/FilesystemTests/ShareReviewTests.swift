@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Actors
+import Inodes
+import Sectors
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("Files in use when a share changes")
+struct ShareReviewTests {
+  typealias Process = OpenFilesTests.Process
+
+  private static let ann: CallerIdentity = .principal(path("/ann"))
+  private static let asAnn: OperationContext = OperationContext(caller: ann)
+
+  private static func prepare(_ domain: InProcessDomain, _ filesystem: Filesystem) async throws {
+    try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
+    try await filesystem.add(domain.principal(.user, "/ann"))
+  }
+
+  /// - Parameter mayWrite: nil removes Ann.
+  private static func share(_ folder: String, mayWrite: Bool?, _ filesystem: Filesystem) async throws {
+    let change: ShareChange = mayWrite.map { .add([.init(path("/ann"), mayWrite: $0)]) } ?? .remove([path("/ann")])
+    try await filesystem.parts.shares.change(path(folder), change, filesystem.asOwner)
+  }
+
+  /// Runs one round of checks, and returns which files are still open.
+  private static func review(_ files: [OpenFiles.Opened], at process: Process) async throws -> [Bool] {
+    process.wait(OpenFileLimits.maintenanceInterval * 1.01)
+    await process.files.runDueMaintenance()
+    return try process.files.renewLeases(files.map(\.address), for: Self.ann).map { $0 != nil }
+  }
+
+  @Test("A member loses writes and locks with its role, and all files when it is removed", arguments: [false, true])
+  func removal(atGateway: Bool) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await Self.prepare(domain, filesystem)
+      let (member, node) = (try #require(filesystem.member), domain.process)
+      let gateway = try await FilesystemParts(
+        gatewayTo: GatedVolume(base: member, gate: Gate(), caller: node.credential), signatures: member.signatures,
+        identity: node.credential, keys: node.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+        neighbours: RemoteLookups(), now: presentTime)
+      let process = Process(atGateway ? gateway.core : filesystem)
+      for name in ["/team", "/team/sub", "/open"] { try await filesystem.makeDirectory(name, mode: 0o777) }
+      var files: [OpenFiles.Opened] = []
+      for name in ["/team/sub/early", "/open/moved", "/open/outside"] {
+        files.append(try await process.make(name, for: Self.ann))
+      }
+      try await Self.share("/team", mayWrite: true, filesystem)
+      try await filesystem.move("/open/moved", to: "/team/moved")
+      for name in ["/team/nameless", "/team/locked"] { files.append(try await process.make(name, for: Self.ann)) }
+      _ = try await process.files.lock(files[4].address, .exclusive, 0..<1, within: .zero, for: Self.ann)
+      try await filesystem.put("/team/long", [1], mode: 0o600)
+      let reader: FileReader = try await process.filesystem.openForReading(path("/team/long"), for: Self.ann)
+      for name in ["/team/nameless", "/team/long"] { try await filesystem.remove(name) }
+      try await filesystem.move("/team", to: "/renamed")
+      #expect(try await Self.review(files, at: process) == [true, true, true, true, true])
+      #expect(try await process.files.write([1], to: files[1].address, at: 0, Self.asAnn).sharePermission == .all)
+
+      try await Self.share("/renamed", mayWrite: false, filesystem)
+      #expect(try await Self.review(files, at: process) == [true, true, true, true, false])
+      try await reader.requireSharePermission(in: process.filesystem)
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await process.files.write([2], to: files[0].address, at: 0, Self.asAnn)
+      }
+      var change = AttributeChange()
+      change.access = [AccessEntry(.principal(path("/eve")), .all)]
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await process.files.setAttributes(files[0].address, change, Self.asAnn)
+      }
+
+      try await Self.share("/renamed", mayWrite: nil, filesystem)
+      #expect(try await Self.review(files, at: process) == [false, false, true, false, false])
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await reader.requireSharePermission(in: process.filesystem)
+      }
+      for file in [files[0], files[1], files[3]] {
+        let place = FileReference(path("/renamed/any"), .init(file.info.fileID))
+        await #expect(throws: FilesystemError.permissionDenied) {
+          try await process.files.open(place, writes: false, after: file.proof, for: Self.ann)
+        }
+      }
+      await process.end()
+    }
+  }
+
+  @Test("A file that leaves a share does not keep its members, and a grant outlasts a role")
+  func leaving() async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await Self.prepare(domain, filesystem)
+      let process = Process(filesystem)
+      try await filesystem.makeDirectory("/team")
+      try await Self.share("/team", mayWrite: true, filesystem)
+      var files: [OpenFiles.Opened] = []
+      for name in ["/team/left", "/team/granted"] {
+        try await filesystem.put(name, [1], mode: 0o600)
+        files.append(try await process.files.open(path(name), writes: true, for: Self.ann))
+      }
+      func mayQuery(_ caller: CallerIdentity) async throws -> Bool {
+        try await filesystem.parts.discovery.mayQueryProcesses(path("/team/own"), by: caller).isPermitted
+      }
+      try await filesystem.makeDirectory("/team/own", as: Self.asAnn)
+      #expect(try await [mayQuery(Self.ann), mayQuery(.anonymous)] == [true, false])
+      var change = AttributeChange()
+      change.access = [AccessEntry(.principal(path("/ann")), .read)]
+      _ = try await filesystem.setAttributes(path("/team/granted"), follow: false, change, filesystem.asOwner)
+      try await filesystem.move("/team/left", to: "/left")
+      try await Self.share("/team", mayWrite: nil, filesystem)
+      #expect(try await Self.review(files, at: process) == [false, true])
+      #expect(try await !mayQuery(Self.ann))
+      let place = FileReference(path("/left"), .init(files[0].info.fileID))
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await process.files.open(place, writes: false, after: files[0].proof, for: Self.ann)
+      }
+      await process.end()
+    }
+  }
+
+  @Test("A site closes the files of a member that the cluster above has removed")
+  func site() async throws {
+    try await DelegatedSite.with { site in
+      try await Self.prepare(site.domain, site.rootFilesystem)
+      try await Self.share("/site", mayWrite: true, site.rootFilesystem)
+      let process = Process(site.siteFilesystem)
+      let file: OpenFiles.Opened = try await process.make("/site/file", for: Self.ann)
+      #expect(try await Self.review([file], at: process) == [true])
+      try await Self.share("/site", mayWrite: nil, site.rootFilesystem)
+      #expect(try await Self.review([file], at: process) == [false])
+      await process.end()
+    }
+  }
+}
