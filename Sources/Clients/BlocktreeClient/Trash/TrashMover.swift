@@ -65,7 +65,9 @@ struct TrashMover: Sendable {
   }
 
   private func rules(ofFileAt path: TreePath) async throws -> AccessRules? {
-    try await self.operations.statIfPresent(path).flatMap { $0.type == .file ? AccessRules($0) : nil }
+    guard var info = try await self.operations.statIfPresent(path), info.type == .file else { return nil }
+    info.access = info.effectiveAccessList
+    return AccessRules(info)
   }
 
   private func requireCopier() throws -> any TrashCopier {

@@ -174,7 +174,8 @@ package struct TrashSearch: Sendable {
       listing.trash.sort(by: TrashedFile.isOlder)
       if let caller {
         let info = try await self.operations.stat(directory.currentPath.description)
-        listing.isPartial = info.mode.rawValue & 0o1000 != 0 && !info.owner.utf8.elementsEqual(caller.utf8)
+        listing.isPartial =
+          info.sharePermission == nil && info.mode.rawValue & 0o1000 != 0 && !info.owner.utf8.elementsEqual(caller.utf8)
       }
     } catch let error as BlocktreeError where error.affectsOneFile {
       if error.reason != .notFound { listing.error = error }
