@@ -58,7 +58,9 @@ struct WebLinksTests {
       for target in folders + files { links.append(try await MadeWebLink(target, by: ann, in: filesystem)) }
       var outcomes: Set<Bool> = []
       for _ in 0..<60 {
-        let (folder, file, owner) = (path(random.pick(folders)), random.pick(files), filesystem.asOwner)
+        let (folder, file, owner) = (
+          path(folders[random.number(0...2)]), files[random.number(0...2)], filesystem.asOwner
+        )
         // Some of these changes are refused, such as ending a share that does not exist.
         switch random.number(0...7) {
         case 0:
@@ -72,7 +74,7 @@ struct WebLinksTests {
         case 5: try await filesystem.put(file, [2])
         default:
           var change = AttributeChange()
-          change.mode = Mode(truncating: random.pick([0o700, 0o711, 0o744, 0o755] as [UInt32]))
+          change.mode = Mode(truncating: ([0o700, 0o711, 0o744, 0o755] as [UInt32])[random.number(0...3)])
           _ = try? await filesystem.setAttributes(random.bool() ? folder : path(file), follow: false, change, owner)
         }
         for file in files {

@@ -14,8 +14,8 @@ struct Archive: Sendable {
 
   let client: Client
   let paths: [WebPath]
-  /// For the visitor of a link: finds a file within the link. Such an archive has no symbolic links and credentials, and
-  /// names no path of the domain.
+  /// For the visitor of a link: finds a file within the link. Such an archive has no symbolic links and credentials,
+  /// and names no path of the domain.
   var findInLink: (@Sendable (WebPath) async throws -> PathAndFileID)?
 
   func download(named name: String, _ slot: TransferLimiter.Slot) -> Response {

@@ -10,8 +10,8 @@ final class LinkSite: Sendable {
 
   private let logins: LoginSites
   private let passwords: LinkPasswords = LinkPasswords()
-  /// Requests can outlast their connections, so they need a limit of their own.
-  private let requests: TransferLimiter = TransferLimiter(countMax: 256)
+  /// Running requests, by the hash of their source. One visitor cannot use up the transfers of a maker's links.
+  private let requests: [TransferLimiter] = (0..<64).map { _ in TransferLimiter(countMax: 12) }
 
   init(logins: LoginSites) { self.logins = logins }
 
@@ -20,10 +20,10 @@ final class LinkSite: Sendable {
       let token = path.names.first.flatMap({ WebLinkToken(text: $0) })
     else { return .response(LinkVisitorPage.notFound) }
     guard ["GET", "HEAD", "POST"].contains(request.method) else { return .response(Self.readOnlyResponse) }
-    guard let slot = self.requests.reserveSlot() else { return .response(LinkVisitorPage.unavailable) }
-    defer { withExtendedLifetime(slot) {} }
+    let limiter: TransferLimiter = self.requests[abs(request.source.hashValue % self.requests.count)]
+    guard let slot = limiter.reserveSlot() else { return .response(LinkVisitorPage.unavailable) }
     do {
-      guard let visit = try await self.visit(token) else { return .response(LinkVisitorPage.notFound) }
+      guard let visit = try await self.visit(token, slot) else { return .response(LinkVisitorPage.notFound) }
       let inner = WebPath(names: Array(path.names.dropFirst()))
       if request.method == "POST" {
         guard visit.top.link.hasPassword else { return .response(Self.readOnlyResponse) }
@@ -49,12 +49,12 @@ final class LinkSite: Sendable {
   }
 
   /// Nil if the maker has no valid login here.
-  private func visit(_ token: WebLinkToken) async throws -> LinkVisit? {
+  private func visit(_ token: WebLinkToken, _ slot: TransferLimiter.Slot) async throws -> LinkVisit? {
     for site in self.logins.all {
       guard let person = site.login?.person, token.isMade(by: person) else { continue }
       do {
         return LinkVisit(
-          client: site.client, transfers: site.linkTransferLimiter, token: token,
+          client: site.client, transfers: site.linkTransferLimiter, visitorSlot: slot, token: token,
           top: try await site.client.openWebLink(token))
       } catch  where HTTPResponse.Status(error) == .forbidden {
         // This login was removed from the domain. The maker may have another one.

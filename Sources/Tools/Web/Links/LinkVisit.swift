@@ -12,6 +12,8 @@ struct LinkVisit: Sendable {
   /// A login of the link's maker.
   let client: Client
   let transfers: TransferLimiter
+  /// Counts the request for its source, until its download has ended.
+  let visitorSlot: TransferLimiter.Slot
   let token: WebLinkToken
   /// The link's own target.
   let top: LinkedFile
@@ -25,8 +27,15 @@ struct LinkVisit: Sendable {
     }
     defer { withExtendedLifetime(slot) {} }
     let path = WebPath(names: topPath.names + inner.names)
-    let file: PathAndFileID = inner.names.isEmpty ? self.top.reference : try await self.find(inner)
-    let info: FileInfo = try await self.client.at(file).stat(path.text, followsLink: false)
+    var file: PathAndFileID = inner.names.isEmpty ? self.top.reference : try await self.find(inner)
+    var info: FileInfo
+    do {
+      info = try await self.client.at(file).stat(path.text, followsLink: false)
+    } catch let error as BlocktreeError where error.reason == .notFound {
+      // The file was replaced after the domain had found it.
+      file = try await self.find(inner)
+      info = try await self.client.at(file).stat(path.text, followsLink: false)
+    }
     let page = LinkVisitorPage(token: self.token, link: self.top.link, topName: topPath.name ?? "Files", inner: inner)
     if info.type == .file {
       // A browser gets a page for a link to a file. Otherwise it would go on showing the password form, or nothing.
@@ -71,7 +80,10 @@ struct LinkVisit: Sendable {
       }
       return buffer
     }
-    let body = ResponseBody(contentLength: response.body.contentLength) { try await checked.write($0) }
+    let body = ResponseBody(contentLength: response.body.contentLength) { writer in
+      defer { withExtendedLifetime(self.visitorSlot) {} }
+      try await checked.write(writer)
+    }
     return Response(status: response.status, headers: response.headers, body: body)
   }
 }
