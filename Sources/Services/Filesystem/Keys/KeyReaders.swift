@@ -38,8 +38,14 @@ extension Edit {
     for readcap in attributes.readcaps { readers.remove(readcap.principal) }
     if attributes.type != .directory {
       // Principals who may read the file by its mode are not new readers.
-      readers = readers.filter { reader in
-        !(access.share == nil ? .open : access).permits(.read, by: attributes, for: .principal(reader))
+      for reader in readers.sorted() {
+        var person: TreePath = reader
+        if DeviceClaim.possiblePerson(of: reader) != nil {
+          person = await self.filesystem.credential(of: reader)?.device?.person ?? reader
+        }
+        if (access.share == nil ? .open : access).permits(.read, by: attributes, for: .principal(person)) {
+          readers.remove(reader)
+        }
       }
     }
     guard !readers.isEmpty else { return }

@@ -311,6 +311,16 @@ package struct ClusterRestoration: Sendable {
         FormerCredential(
           entry.credential, removed: WallClock.nanoseconds(), isReplaced: false, verifier: verifier))
     }
+    // Devices are locked out with their person.
+    for entry in credentials.all where !former.contains(entry.credential.claims) {
+      guard let device = entry.device, let person = credentials.entry(device.person),
+        let removal = former[device.person],
+        !device.belongs(to: person.credential.claims, formerSerial: removal.serial)
+      else { continue }
+      former.note(
+        FormerCredential(entry.credential, removed: removal.removedAtNanoseconds, isReplaced: false, verifier: verifier)
+      )
+    }
     let principals = credentials.all.map { entry in
       let marks = entry.credential.claims
       let kind = try? entry.credential.verifyAsOfIssue(with: verifier).credential.kind

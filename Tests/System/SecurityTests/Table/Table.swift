@@ -31,7 +31,7 @@ enum Table {
 
   static func isOpenToLogins(_ call: SchemaCall) -> Bool {
     let parts: [String] = [
-      "grpc.", "FilesystemService/", "SharedFolderService/ListSharedFolders", "WebLinkService/", "DiscoveryService/",
+      "grpc.", "FilesystemService/", "WebLinkService/", "DiscoveryService/",
       "ClusterService/GetStatus", "LinkService/Connect", "SectorService/ReadRecords", "SectorService/Status",
     ]
     return parts.contains { call.name.contains($0) }
