@@ -28,6 +28,9 @@ extension TableTests {
 
   static let pathCalls: [PathCall] = [
     PathCall("FilesystemService/Stat") { path in Blocktree_V1_StatRequest.with { $0.path = path } },
+    PathCall("FilesystemService/Stat") { path in
+      Blocktree_V1_StatRequest.with { ($0.path, $0.withAccess) = (path, true) }
+    },
     PathCall("FilesystemService/List") { path in Blocktree_V1_ListRequest.with { $0.path = path } },
     PathCall("FilesystemService/Stat") { Leases.statRequest($0) },
     PathCall("FilesystemService/List") { Leases.listRequest($0) },
