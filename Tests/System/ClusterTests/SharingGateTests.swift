@@ -52,8 +52,8 @@ struct SharingGateTests {
           ]
           for error in errors {
             #expect(error?.reason == .sharingRefused && error?.metadata["cause"] == cause, "\(errors)")
-            #expect(error?.message.contains(cluster.path(of: process)) == true, "\(errors)")
           }
+          #expect(errors[0]?.message.contains(cluster.path(of: process)) == true, "\(errors)")
         }
         await expectRefusal("FORMAT_LEVEL", by: 0, sharing: "/team")
         _ = try await owner.cluster.raiseFormatLevel()

@@ -34,9 +34,9 @@ package struct Devices: Sendable {
     let directory: String = file.credential.directory.description
     guard try await self.client.cluster(serving: directory).status().formatLevel >= Self.formatLevel else {
       throw BlocktreeError(
-        code: .failedPrecondition,
+        code: .failedPrecondition, reason: .sharingRefused,
         message: "Devices and logins need format level \(Self.formatLevel); upgrade all processes, and run "
-          + "'btrpc cluster raise-format' for each cluster")
+          + "'btrpc cluster raise-format' for each cluster.", metadata: ["cause": "FORMAT_LEVEL"])
     }
     return claim
   }
