@@ -48,6 +48,11 @@ struct AccessActions: Sendable {
       let info: FileInfo = try await client.stat(path)
       let mode: FileMode = action == .open ? info.modeOpenToAll : info.modeClosedToAll
       try await client.setAttributes(path, AttributeChanges(mode: mode))
+      if action == .open, let report = try? await client.access(to: path), !report.isShared, report.coversDirectories,
+        report.holder(at: "/", isGroup: true)?.mayRead == false
+      {
+        return ["not everyone can read it, as a directory above is closed; share its folder, or make a link"]
+      }
       return await advice.afterModeChange(path)
     case .grant:
       let principal: String = try self.principal()
@@ -58,7 +63,7 @@ struct AccessActions: Sendable {
       return await advice.afterGrant(path, to: principal, isGroup: isGroup, permission: permission)
     case .revoke:
       let principal: String = try self.principal()
-      let before: FileInfo? = try? await client.stat(path)
+      let before: FileInfo? = await advice.beforeRevoke(path)
       _ = try await client.revoke(path, from: principal, isGroup: isGroup)
       return await advice.afterRevoke(path, from: principal, isGroup: isGroup, before: before)
     case .share:

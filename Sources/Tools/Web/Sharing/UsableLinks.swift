@@ -27,6 +27,7 @@ package struct UsableLinks: Sendable {
 
   /// The readers of a file in a few words, including the holders of links.
   func readersText(_ report: AccessReport) -> String {
+    if report.info.type == .symbolicLink { return "the readers of its target" }
     guard let links = self.covering(report.path) else { return report.readersText + "; links are unknown" }
     return report.readersText + (links.isEmpty ? "" : ", holders of a link")
   }
