@@ -35,7 +35,8 @@ private struct MadeWebLink {
     do {
       _ = try await WebLinks(filesystem).open(request, for: (caller ?? self.maker).credential)
       return true
-    } catch FilesystemError.notFound {
+    } catch {
+      guard case .notFound = error else { throw error }
       return false
     }
   }
