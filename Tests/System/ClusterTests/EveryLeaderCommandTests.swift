@@ -147,6 +147,12 @@ struct EveryLeaderCommandTests {
         --create-profile pc$n && btrpc user remove $d/member --device pad && btrpc user remove $d/member &&
       ! btrpc user list $d | grep member
       """#),
+    Case(
+      ["login add", "login list", "login remove"],
+      #"""
+      export BLOCKTREE_LOGINS=logins; btrpc user add /surfer$n --create-profile surfer$n &&
+      btrpc login add /surfer$n && btrpc login list | grep -q active && btrpc login remove /surfer$n
+      """#),
     Case(["cluster scrub"], #"btrpc cluster scrub --wait --quiet"#),
     Case(
       ["cluster backup", "cluster verify-backup"],

@@ -21,7 +21,7 @@ serves() { [ "$(btrpc --profile "$profile" cat /plan.txt 2> /dev/null)" = "Meet 
 step 'The package is installed, and starts nothing'
 install /packages/first.deb
 dpkg --verify blocktree
-[ -z "$(systemctl list-units --plain --no-legend 'btnode@*')" ]
+[ -z "$(systemctl list-units --plain --no-legend 'btnode@*' 'btrpc-web*')" ]
 getent passwd _blocktree
 btnode --version
 
@@ -130,6 +130,9 @@ systemctl is-active btnode@nas1
 
 step 'When all is lost, a backup and the root key make the process again, for whoever has called sudo'
 btrpc mkdir /kept
+# The first share needs all processes, and the site will be lost.
+btrpc user add /eve --create-profile /root/eve
+btrpc share add /kept /eve
 btrpc backup create /root/saved
 systemctl disable --now btnode@nas1 btnode@node1
 useradd --create-home ann
@@ -139,6 +142,28 @@ rm -r $data/node1 $data/nas1
 SUDO_USER=ann btnode restore --dir $data/again --backup /root/saved/*.backup --root-key /home/ann/root-key.pem
 systemctl enable --now btnode@again
 runuser -u ann -- env HOME=/home/ann btrpc ls / | grep kept
+
+step 'The web server runs as its own user, and takes logins from sudo'
+web=/var/lib/blocktree-web
+rm -r "$profile"
+mkdir /etc/systemd/system/btrpc-web.service.d
+printf '[Service]\nEnvironment="OPTIONS=--listen 127.0.0.1:8443"\n' > /etc/systemd/system/btrpc-web.service.d/port.conf
+runuser -u ann -- env HOME=/home/ann btrpc user add /bob --create-profile /home/ann/bob
+runuser -u ann -- env HOME=/home/ann btrpc share add /kept /bob
+password=$(SUDO_USER=ann btrpc login add /bob | awk '$1 == "/bob" { print $3 }')
+uploads() {
+  curl --silent --fail --cacert $web/self-signed.pem --user "bob:$password" --upload-file /etc/debian_version \
+    https://127.0.0.1:8443/dav/kept/
+}
+systemctl enable --now btrpc-web
+eventually uploads
+[ -z "$(find $web -not -user _blocktree-web)" ]
+systemd-analyze security --no-pager --threshold=20 btrpc-web | grep Overall
+runuser -u ann -- cat $web/url
+if runuser -u ann -- ls $web/logins; then exit 1; fi
+SUDO_USER=ann btrpc login remove /bob
+if uploads; then exit 1; fi
+rm -r /etc/systemd/system/btrpc-web.service.d
 systemctl disable --now btnode@again
 rm -r $data/again
 userdel --remove ann
@@ -147,6 +172,7 @@ step 'Purged without data, it leaves nothing'
 rm -r ${data:?}/home $data/other /etc/systemd/system/btnode@other.service.d
 apt purge blocktree
 [ ! -e $data ]
+if systemctl is-active btrpc-web; then exit 1; fi
 [ -z "$(find / -xdev -name '*blocktree*' -not -path '/root/*' -not -path '/packages/*' -not -path '/proc/*' \
   -not -path '/tmp/*' -not -path '/var/log/*')" ]
 step 'All is well'
