@@ -12,6 +12,8 @@ struct WebSite: Sendable {
   let trees: WebTrees
   /// Nil on the loopback interface, where the site has the profile of the user who started it.
   var login: WebLogin?
+  /// The address for outsiders, if the server was given one. A person at home may use another.
+  var publicOrigin: String?
   /// The file or directory that the page's one-time address opens.
   let startPath: WebPath
   let isReadOnly: Bool

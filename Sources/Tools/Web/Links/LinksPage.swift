@@ -78,7 +78,7 @@ struct LinksPage: Sendable {
   }
 
   private func result(_ link: WebLink, _ token: WebLinkToken, _ request: RequestHead) -> Response {
-    let url: String = (request.origin ?? "") + token.urlPath
+    let url: String = (self.site.publicOrigin ?? request.origin ?? "") + token.urlPath
     let card = HTML(
       "section", [:], HTML("h2", [:], "Your link"),
       HTML(

@@ -81,6 +81,7 @@ final class LoginSites: Sendable {
       trees: WebTrees(client: client, note: self.settings.note), profileDirectory: directory, start: .root,
       isReadOnly: self.settings.isReadOnly, jobs: Jobs())
     site.login = login
+    site.publicOrigin = self.settings.publicAddress.map { "https://\($0)" }
     site.locks = DAVLocks(sharing: self.locks, holder: id)
     site.transferLimiter = TransferLimiter(sharing: self.transfers, as: person)
     // All links together get the share of one person.

@@ -46,7 +46,8 @@ struct LoginAdd: AsyncParsableCommand {
       for person in self.people { claims.append(try await self.checkedClaim(for: person, devices)) }
       try store.prepare()
       try store.requireDomain(client.domain)
-      guard try store.ids().count + claims.count <= LoginStore.countMax else {
+      let present: [String] = try store.ids().compactMap { try? store.login($0).credentialPath }
+      guard Set(present + claims.map(\.path.description)).count <= LoginStore.countMax else {
         throw CommandFailure("a server can have at most \(LoginStore.countMax) logins; remove some first")
       }
       var report = LoginReport()

@@ -117,13 +117,13 @@ struct LoginRemove: AsyncParsableCommand {
 
   /// Returns the names of the removed logins.
   private func remove(_ person: RemotePath, _ devices: Devices, _ store: LoginStore) async throws -> [String] {
-    var names: Set<String> = []
+    // End the passwords first, in case the domain does not answer.
+    var names = Set(try store.removeLogins(of: person.pathInDomain, device: self.device))
     for claim in try await devices.list(of: person.text) where claim.isLogin && claim.name == self.device ?? claim.name
     {
       try await devices.remove(named: claim.name, of: person.text)
       names.insert(claim.name)
     }
-    names.formUnion(try store.removeLogins(of: person.pathInDomain, device: self.device))
     if names.isEmpty { throw CommandFailure("\(person): the login does not exist; see 'btrpc login list'") }
     return names.sorted()
   }

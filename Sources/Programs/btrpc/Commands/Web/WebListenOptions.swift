@@ -79,6 +79,8 @@ struct WebListenOptions: ParsableArguments {
       return try options.loadProfile()
     }
     let server = PublicServer(listeningOn: address, settings)
+    // Without a terminal, SIGHUP comes from a tool that has renewed the certificate.
+    let hasTerminal: Bool = isatty(STDERR_FILENO) == 1
     let signals = Signals.receivedNumbers([SIGINT, SIGTERM, SIGHUP])
     try await race {
       do {
@@ -88,7 +90,7 @@ struct WebListenOptions: ParsableArguments {
         throw CommandFailure("cannot listen on \(address): \(error.reason)")
       }
     } against: {
-      for await _ in signals { return }
+      for await number in signals where number != SIGHUP || hasTerminal { return }
     }
   }
 
