@@ -55,9 +55,12 @@ struct ShareCrossing: Sendable {
     for index in way.indices.dropFirst(skipped).reversed() where way[index] != .rootDirectory {
       let directory: FileID = way[index]
       let isBinding: Bool = directory.generation == generation
-      // The parent cluster may be unreachable. The copies below include the home.
-      if index == 0, !isBinding { break }
-      guard let record = try await edit.originalRecord(directory) else { throw .keyOutdated(directory) }
+      // The cluster that stores the home may be unreachable.
+      let record: InodeRecord? =
+        index == 0 && !isBinding
+        ? try await edit.filesystem.newestVersionOrStaleHome(edit.filesystem.homeDirectory)?.known.record
+        : try await edit.originalRecord(directory)
+      guard let record else { throw .keyOutdated(directory) }
       if isBinding {
         _ = try await edit.requireUnchanged(directory)
         if index > 0, way[index - 1].generation == generation, record.links.part.parents != [way[index - 1]] {
@@ -66,6 +69,6 @@ struct ShareCrossing: Sendable {
       }
       if let share = record.attributes.part.share { return share }
     }
-    return skipped > 0 ? nil : edit.filesystem.ancestors.records.compactMap(\.attributes.part.share).first
+    return skipped > 0 ? nil : edit.filesystem.ancestors.ancestorRecords?.compactMap(\.attributes.part.share).first
   }
 }
