@@ -140,8 +140,9 @@ struct EveryLeaderCommandTests {
       btrpc share list | grep -q $d/member && btrpc access $d/team | grep -q $d/member &&
       btrpc share remove $d/team $d/member && btrpc share end $d/team
       """#),
+    // The commands for users again, with devices.
     Case(
-      ["user add", "user remove"],
+      [],
       #"""
       btrpc user add $d/member --device pad --create-profile pad$n && btrpc user add $d/member --device pc \
         --create-profile pc$n && btrpc user remove $d/member --device pad && btrpc user remove $d/member &&
