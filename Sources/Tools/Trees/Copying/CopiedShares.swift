@@ -46,11 +46,16 @@ struct CopiedShares: Sendable {
   }
 
   /// Gives the empty copy of a directory the share of the original, and returns the value for its entries.
-  func entering(_ original: FileInfo, copiedTo path: RemotePath) async throws -> CopiedShares {
+  func entering(_ original: FileInfo, copiedTo path: RemotePath, note: (String) -> Void) async throws -> CopiedShares {
     guard self.isMove, let members = original.share?.members else { return self }
-    try await self.client.share(path.text, with: members.filter(\.mayWrite).map(\.person))
-    let readers: [String] = members.filter { !$0.mayWrite }.map(\.person)
-    if !readers.isEmpty { try await self.client.share(path.text, with: readers, readOnly: true) }
+    try await self.client.share(path.text, with: [])
+    for member in members {
+      do {
+        try await self.client.share(path.text, with: [member.person], readOnly: !member.mayWrite)
+      } catch let error as BlocktreeError where error.metadata["cause"] == "NOT_A_PERSON" {
+        note("\(path): \(member.person) is no longer a member, because no such person was found")
+      }
+    }
     var inside: CopiedShares = self
     inside.isInShare = true
     return inside

@@ -214,7 +214,9 @@ package struct CrossClusterMove: Sendable {
     case .directory:
       try shares.requireManager(of: info, at: source)
       let made = try await withErrorPath(destination.text) { try await self.makeDirectory(destination) }
-      let inside = try await withErrorPath(destination.text) { try await shares.entering(info, copiedTo: destination) }
+      let inside = try await withErrorPath(destination.text) {
+        try await shares.entering(info, copiedTo: destination, note: self.note)
+      }
       var entries: [DirectoryEntry] = []
       try await withErrorPath(source.text) {
         guard self.copiesEntries else { return }
