@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
+internal import Support
 private import Synchronization
 internal import Trust
 
@@ -11,13 +12,15 @@ final class LinkPasswords: Sendable {
   private struct State {
     /// Proofs of right passwords, so that each of them is hashed only once.
     var accepted: Set<String> = []
-    var runningHashCount: Int = 0
+    /// The last check in each queue. ``LinkSite`` limits the requests that wait.
+    var lastChecks: [UInt: Task<Bool?, Never>] = [:]
   }
 
   private static let cookieName: String = "blocktree-link"
   private static let formByteCountMax: Int = 4_096
   private static let acceptedCountMax: Int = 4_096
-  private static let runningHashCountMax: Int = 4
+  private static let queueCount: UInt = 4
+  private static let formTimeout: Duration = .seconds(10)
 
   private let secret: String = Secret.make()
   private let attempts: AttemptLimiter = AttemptLimiter()
@@ -36,7 +39,8 @@ final class LinkPasswords: Sendable {
   func answerForm(
     _ content: RequestContent, _ request: RequestHead, _ visit: LinkVisit, returningTo inner: WebPath
   ) async -> Response {
-    guard let bytes = try? await content.bytes(limit: Self.formByteCountMax),
+    guard
+      let bytes = try? await withTimeout(Self.formTimeout, { try await content.bytes(limit: Self.formByteCountMax) }),
       let password = FormFields(encoded: bytes)?["password"]
     else { return .plain(.badRequest, "The form is malformed.") }
     if let refusal = await self.refusal(of: password, request, visit) { return refusal }
@@ -60,14 +64,21 @@ final class LinkPasswords: Sendable {
     guard (1...WebLinkToken.passwordByteCountMax).contains(password.utf8.count) else { return false }
     let proof: String = self.proof("password " + password, visit)
     if self.state.withLock({ $0.accepted.contains(proof) }) { return true }
-    let runningCount: Int = self.state.withLock { state in
-      state.runningHashCount += 1
-      return state.runningHashCount
+    let queue: UInt = visit.token.hashValue.magnitude % Self.queueCount
+    let check: Task<Bool?, Never> = self.state.withLock { state in
+      let check = Task { [previous = state.lastChecks[queue]] in
+        _ = await previous?.value
+        return await self.hashAndCompare(password, proof: proof, visit)
+      }
+      state.lastChecks[queue] = check
+      return check
     }
-    defer { self.state.withLock { $0.runningHashCount -= 1 } }
-    guard runningCount <= Self.runningHashCountMax, let hash = try? await visit.token.hash(ofPassword: password) else {
-      return nil
-    }
+    return await check.value
+  }
+
+  private func hashAndCompare(_ password: String, proof: String, _ visit: LinkVisit) async -> Bool? {
+    if self.state.withLock({ $0.accepted.contains(proof) }) { return true }
+    guard let hash = try? await visit.token.hash(ofPassword: password) else { return nil }
     guard Secret.areEqual(self.proof("\(hash)", visit), self.proof("\(visit.top.passwordHash)", visit)) else {
       return false
     }

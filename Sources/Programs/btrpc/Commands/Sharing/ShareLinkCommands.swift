@@ -50,7 +50,9 @@ struct ShareLinkCommand: ClientCommand {
 
   func validate() throws {
     if self.password, self.passwordStdin { throw ValidationError("Use either --password or --password-stdin.") }
-    if let url, !url.hasPrefix("https://") { throw ValidationError("--url must begin with https://.") }
+    if let url, HostAndPort(httpsURL: url) == nil {
+      throw ValidationError("--url takes https://HOST or https://HOST:PORT, without a path.")
+    }
   }
 
   func run(_ client: Client) async throws {
