@@ -26,6 +26,7 @@ struct AccessDescriptions: Sendable {
       let record: InodeRecord = file.known.record
       try self.core.requirePermission([], of: record, at: file.place, for: caller)
       var way: [InodeRecord] = self.core.ancestors.ancestorRecords?.reversed() ?? []
+      guard self.core.home.path.isRoot || !way.isEmpty else { throw .parentUnreachable }
       for directory in file.place.way where directory.fileID != record.fileID {
         guard let found = try await self.core.newestVersionOrStaleHome(directory) else { return nil }
         way.append(found.known.record)

@@ -22,7 +22,7 @@ package struct AccessAdvice: Sendable {
   package func afterGrant(_ path: String, to name: String, isGroup: Bool, permission: UInt8) async -> [String] {
     await self.checking(path) { report in
       let name: String = RemotePath(text: name).pathInDomain
-      let hasKey: Bool = !isGroup && report.info.readcaps.contains(name)
+      let hasKey: Bool = !isGroup && report.info.readcaps.contains { $0.utf8.elementsEqual(name.utf8) }
       if !hasKey, let problem = await self.problem(withName: name, isGroup: isGroup) {
         return ["\(problem); the grant has no effect now, but stays in the access list until you revoke it"]
       }
@@ -30,7 +30,7 @@ package struct AccessAdvice: Sendable {
       let (reads, writes): (Bool, Bool) = (permission & 4 != 0, permission & 2 != 0)
       if hasKey, !writes { return [] }
       if holder.mayWrite, !writes { return [Self.stillCan(holder)] }
-      if !isGroup, report.info.owner == name {
+      if !isGroup, report.info.owner.utf8.elementsEqual(name.utf8) {
         return [
           "the grant has no effect, as \(name) is the owner; use 'btrpc \(report.isShared ? "share add" : "chmod")'"
         ]
@@ -84,8 +84,10 @@ package struct AccessAdvice: Sendable {
   }
 
   /// The access to a shared folder that its share does not give.
-  package func afterSharing(_ path: String) async -> [String] {
-    await self.checking(path) { report in
+  ///
+  /// - Parameter keyHolders: named if the check fails.
+  package func afterSharing(_ path: String, keyHolders: [String] = []) async -> [String] {
+    await self.checking(path, otherwise: keyHolders.map { "\($0) has a key that opens this folder" }) { report in
       let keys: [String] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
         .map { "\($0.who) can also read everything here, by the \($0.why)" }
       let search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
@@ -110,9 +112,11 @@ package struct AccessAdvice: Sendable {
     }
   }
 
-  private func checking(_ path: String, _ check: (AccessReport) async -> [String]) async -> [String] {
+  private func checking(_ path: String, otherwise: [String] = [], _ check: (AccessReport) async -> [String]) async
+    -> [String]
+  {
     do { return await check(try await self.client.access(to: path)) } catch {
-      return ["the change was made, but its effect could not be checked: \(ErrorText.sentence(for: error))"]
+      return otherwise + ["the change was made, but its effect could not be checked: \(ErrorText.sentence(for: error))"]
     }
   }
 
@@ -121,7 +125,8 @@ package struct AccessAdvice: Sendable {
     // The members of a group, or the devices of a person.
     let related: [AccessHolder] = report.holders.filter { holder in
       !holder.isSystem && holder.path != report.info.owner && holder.path != report.rootOwner
-        && names.contains { holder.path.hasPrefix($0 + (isGroup ? "/" : "@")) }
+        && names.contains { holder.path.hasPrefix($0 == "/" ? $0 : $0 + (isGroup ? "/" : "@")) }
+        && !holders.contains(holder)
     }
     var remaining: [AccessHolder] = (holders + related).filter { !$0.reasons.isEmpty }
     if remaining.isEmpty, report.anonymous.mayRead { remaining = [report.anonymous] }

@@ -12,7 +12,9 @@ struct PrivateFolder {
   func create(_ client: Client) async {
     do {
       if let info = try? await client.stat(self.path, followsLink: false) {
-        if info.type == .directory, info.owner == self.person { return }
+        if info.type == .directory, info.owner.utf8.elementsEqual(self.person.utf8), info.mode.rawValue & 0o077 == 0 {
+          return
+        }
         CommandOutput.printNote("\(self.person) got no private folder, as \(self.path) exists already")
         return
       }

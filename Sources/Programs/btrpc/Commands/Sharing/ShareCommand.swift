@@ -56,7 +56,8 @@ struct ShareAddCommand: ClientCommand {
     let result: ShareResult = try await withErrorPath(path) {
       try await client.share(path, with: self.people.map(\.text), readOnly: self.readOnly)
     }
-    try ShareChangeOutput(path, result, await AccessAdvice(client).afterSharing(path)).print(json: self.options.json)
+    let warnings: [String] = await AccessAdvice(client).afterSharing(path, keyHolders: result.keyHolders)
+    try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
 
