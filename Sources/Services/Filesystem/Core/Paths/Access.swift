@@ -50,7 +50,7 @@ extension Filesystem {
       if change.requiresFileOwner || change.owner != nil {
         // Only the owner of the root directory may change a file's owner, or the permissions of a credential file.
         (change.owner ?? file.rules.owner) == file.rules.owner && file.type != .credential
-          && (isOwner || access.isShareWriter(of: file, request.caller) && change.isForShareWriters(of: file))
+          && (isOwner || access.isShareWriter(of: file, request.caller) && change.isForShareWriters(of: record))
       } else {
         isOwner || mayWrite
       }
