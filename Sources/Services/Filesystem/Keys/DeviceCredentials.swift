@@ -102,11 +102,16 @@ struct DeviceCredentials: Sendable {
       try await edit.deleteEntries([entry], from: directory)
       return nil
     }
+    // A failure must not cancel the task for the orphan's keys: a concurrent removal may share that task, and succeed.
+    var failure: FilesystemError?
     try await self.keys.removeOrReplaceCredentialAndRekey(
       orphan.claim.path, orphan.file, in: directory, isReplaced: false
     ) { () throws(FilesystemError) in
-      _ = try await self.core.commitDirectoryChange(directory, removal)
+      do throws(FilesystemError) { _ = try await self.core.commitDirectoryChange(directory, removal) } catch {
+        failure = error
+      }
     }
+    if let failure { throw failure }
     return true
   }
 
