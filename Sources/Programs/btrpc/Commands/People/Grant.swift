@@ -106,8 +106,14 @@ struct Grant: ClientCommand {
       } else {
         bits = try await client.stat(path).type == .directory ? 5 : 4
       }
-      let info: FileInfo = try await client.grant(
-        path, to: principal.text, isGroup: self.group, permission: bits, withKey: self.key)
+      let info: FileInfo
+      do {
+        info = try await client.grant(
+          path, to: principal.text, isGroup: self.group, permission: bits, withKey: self.key)
+      } catch let error as BlocktreeError where error.reason == .notFound && self.key {
+        guard (try? await client.stat(path)) != nil else { throw error }
+        throw CommandFailure("\(path): no credential was found at \(principal.text); see 'btrpc user list'")
+      }
       let warnings: [String] = await AccessAdvice(client).afterGrant(
         path, to: principal.text, isGroup: self.group, permission: bits)
       for warning in warnings { CommandOutput.printNote(warning, about: path) }

@@ -85,7 +85,9 @@ struct ShareRemoveCommand: ClientCommand {
   func run(_ client: Client) async throws {
     let (path, people): (String, [String]) = (self.path.text, self.people.map(\.text))
     let result: ShareResult = try await withErrorPath(path) { try await client.unshare(path, from: people) }
-    let warnings: [String] = await AccessAdvice(client).afterUnsharing(path, people: people)
+    var warnings: [String] = self.people.map(\.pathInDomain)
+      .filter { result.former?.members.map(\.person).contains($0) == false }.map { "\($0) was not a member" }
+    warnings += await AccessAdvice(client).afterUnsharing(path, people: people)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
