@@ -235,6 +235,10 @@ struct UpgradeTests {
       try await cluster.btrpc("cluster", "backup", "\(scratch.path)/backup")
       for process in [gateway, site, 0] { try await cluster.stop(process) }
       try FileManager.default.removeItem(atPath: "\(cluster.directory(0))/generation-1")
+      let copy = try await cluster.copyDirectory(of: 0)
+      cluster.use(former)
+      await #expect(throws: (any Error).self) { try await cluster.restore("\(scratch.path)/backup", at: copy) }
+      cluster.use(.present)
       try await cluster.restore("\(scratch.path)/backup", at: 0)
       #expect(try await cluster.withClient { try await $0.shares().folders.map(\.path) } == ["/team"])
       try await expectLockout(of: gateway)

@@ -39,7 +39,7 @@ struct ShareListing: Sendable {
           scope.isSameOrAncestor(of: path), !path.components.contains(where: \.isInTrash)
         else { continue }
         let entry = Blocktree_V1_SharedFolder.with {
-          ($0.path, $0.info) = ("\(path)", self.core.info(of: record, key: nil).message)
+          ($0.path, $0.info) = ("\(path)", self.core.info(of: record, key: nil).seen(by: self.caller, .open).message)
         }
         page.folders.append(entry)
         byteCount += (try? entry.serializedBytes() as [UInt8])?.count ?? 0

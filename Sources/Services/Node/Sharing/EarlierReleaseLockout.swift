@@ -6,6 +6,7 @@ internal import GRPCProtobuf
 internal import Logging
 internal import Raft
 internal import Replication
+internal import SectorStore
 internal import Sectors
 internal import Support
 private import Synchronization
@@ -72,6 +73,8 @@ final class EarlierReleaseLockout: Sendable {
       if round % Self.roundsPerParentCheck == 0, !gate.allowsSharing, replica.leader == replica.member,
         (try? await parent?.volume().status())?.allowsSharing == true
       {
+        // The home may lie in a share. A restored cluster has one member at first; later, its owner must do this.
+        try? await self.cluster.formatLevels.raiseAsOnlyMember(to: .shares)
         try? await gate.allowSharing()
       }
       guard !hasClosed, gate.locksOutEarlierReleases else { return }

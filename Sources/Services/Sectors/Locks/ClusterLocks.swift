@@ -151,6 +151,7 @@ package struct ClusterLocks: Sendable {
   static func locks(in store: SectorStore) throws(StoreError) -> [InodeNumber: FileLocks] {
     var files: [InodeNumber: FileLocks] = [:]
     for (key, value) in try store.facts(prefix: self.lockFactPrefix) where !value.isEmpty {
+      if key == SharingGate.lockedOutFact.key { continue }
       guard let inode = UInt64(key.dropFirst(self.lockFactPrefix.count)), let locks = FileLocks(bytes: value) else {
         throw .damaged(.fact(key))
       }

@@ -26,7 +26,9 @@ package final class SharingGate: Sendable {
   /// Shorter than the timeout of a gateway's commit, so that the refusal reaches the caller.
   static let timeout: Duration = .seconds(8)
   private static let concurrentCallsMax: Int = 64
-  private static let lockedOutFact: Change.Fact = Change.Fact("sharing.locked-out", number: 1)
+  /// Releases from before the format levels would restore any backup. They take this key for a damaged lock, and
+  /// refuse to lead.
+  static let lockedOutFact: Change.Fact = Change.Fact("lock.out-earlier-releases", number: 1)
   private static let allowedFact: Change.Fact = Change.Fact("sharing.allowed", number: 1)
 
   private let log: ClusterLog
@@ -41,7 +43,7 @@ package final class SharingGate: Sendable {
 
   package func provide(_ peers: any SharingPeers) { self.peers.withLock { $0 = peers } }
 
-  /// Whether this cluster refuses processes of earlier releases. Needs no I/O.
+  /// Whether this cluster refuses processes of earlier releases. False if the store has failed, and serves nothing.
   package var locksOutEarlierReleases: Bool { (try? self.log.fact(Self.lockedOutFact.key)) != nil }
 
   /// Whether this cluster knows that the whole domain does so. Needs no I/O.
@@ -80,8 +82,9 @@ package final class SharingGate: Sendable {
     case .enable:
       if self.allowsSharing { return }
       if home.isRoot {
+        let deadline: ContinuousClock.Instant = self.log.monotonicNow() + timeout
         try await self.perform(.check, within: timeout)
-        try await self.perform(.lockOut, within: timeout)
+        try await self.perform(.lockOut, within: max(deadline - self.log.monotonicNow(), .zero))
       } else {
         try await peers.enableParent(within: timeout)
       }
