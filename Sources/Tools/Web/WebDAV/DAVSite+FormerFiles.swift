@@ -91,11 +91,11 @@ extension FileInfo {
   /// This file without the grants that must not pass to its next version. In a shared folder, a grant does not count
   /// for the file's owner. With another owner it would count, and let a removed member back in.
   fileprivate func inheritable(by next: FileInfo) -> FileInfo {
-    guard self.sharePermission != nil, let owner = WebPath(tree: self.owner), owner != WebPath(tree: next.owner) else {
-      return self
-    }
     var former: FileInfo = self
-    former.access.removeAll { WebPath(tree: $0.path).map(owner.isAtOrBelow) ?? true }
+    former.access = self.effectiveAccessList
+    if self.sharePermission != nil, let owner = WebPath(tree: self.owner), owner != WebPath(tree: next.owner) {
+      former.access.removeAll { WebPath(tree: $0.path).map(owner.isAtOrBelow) ?? true }
+    }
     return former
   }
 }
