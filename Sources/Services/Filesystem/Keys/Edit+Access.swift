@@ -45,7 +45,7 @@ extension Edit {
       // The task that revokes the keys of a removed principal could miss a new readcap. So the credential must exist.
       let present = try await self.attributes(of: entry.fileID).readcaps
       guard !present.contains(where: { $0.principal == readcap.principal }), let key = try await self.key(of: entry),
-        let recipient = await self.filesystem.agreementKey(of: readcap.principal),
+        let recipient = await self.filesystem.credential(of: readcap.principal)?.claims.agreementKey,
         Digest32(sha256: recipient.x963Representation) == readcap.recipientKeyID
       else { continue }
       let shared = try self.filesystem.makeReadcap(key, of: entry.fileID, to: recipient, at: readcap.principal)
