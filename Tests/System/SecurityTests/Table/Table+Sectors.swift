@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeSchema
+
 extension Table {
   /// The answer to a filesystem service of another directory, whether or not the inode exists.
   private static let hidden: Set = ["NOT_FOUND"]
