@@ -85,12 +85,17 @@ private struct SharingWork {
   /// - Returns: the person who has run the command.
   private mutating func runCommand(in tree: SharedTree) async throws -> String {
     let name = self.pick([
-      "put", "mkdir", "rename", "rename", "move", "exchange", "ln", "share", "share", "unshare", "end", "grant",
-      "chmod", "link", "withdraw",
+      "put", "mkdir", "rename", "rename", "move", "exchange", "ln", "share", "share", "unshare", "unshare", "end",
+      "grant", "chmod", "link", "withdraw",
     ])
     let (file, other) = (self.pick(tree.files), self.pick(Self.people))
+    let shared = tree.directories.filter { $0.info.share != nil }
     let subject =
-      ["move", "share", "unshare", "end"].contains(name) ? self.pick(Array(tree.directories.dropFirst())) : file
+      switch name {
+      case "move", "share": self.pick(Array(tree.directories.dropFirst()))
+      case "unshare", "end": shared.isEmpty ? file : self.pick(shared)
+      default: file
+      }
     let owner = subject.info.share?.manager ?? subject.info.owner
     let person = self.pick([owner, owner, owner, "/owner"] + Self.people)
     let (client, path, flag) = (self.client(person), subject.path, self.pick([true, false]))
