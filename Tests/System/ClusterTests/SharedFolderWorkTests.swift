@@ -29,7 +29,13 @@ struct SharedFolderWorkTests {
     """
 
   private static let moves: String = """
-    refused mv $all/tree $all/site/tree
+    mkdir all
+    btrpc mount --foreground / all > /dev/null 2> log & mount=$!
+    trap 'kill $mount' EXIT
+    until mountpoint -q all; do kill -0 $mount; sleep 0.02; done
+    refused mv all/tree all/site/tree
+    btrpc umount all; wait $mount; trap - EXIT
+    grep -q "Use 'btrpc mv'" log
     btrpc mv /tree /site
     test $(ann cat /site/tree/inner/file) = one; refused ann rm /site/tree/inner/file
     btrpc mv $team/work/plain /site; refused ann cat /site/plain
@@ -53,9 +59,7 @@ struct SharedFolderWorkTests {
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
       try await shell.succeed(Self.functions + Self.copies)
       try await cluster.add(1, to: "/site")
-      try await MountedFolder.with("/", profile: cluster.profileDirectory, []) { all in
-        _ = try await shell.succeed(Self.functions + "all=\(all)\n" + Self.moves)
-      }
+      try await shell.succeed(Self.functions + Self.moves)
       try await MountedFolder.with("/closed/deep/team/work", profile: "\(scratch.path)/ann", ["--defer"]) { work in
         _ = try await shell.succeed(Self.functions + "work=\(work)\n" + Self.mounted)
       }
