@@ -17,7 +17,7 @@ private struct Person: Sendable {
   init(_ name: String, _ filesystem: Filesystem) {
     self.filesystem = filesystem
     self.request = OperationContext(caller: .principal(path(name)))
-    (self.request.replacementTrashPolicy, self.request.defaultSecondsInTrash) = (.filesAndEmptyDirectories, 86_400)
+    self.request.replacementTrashPolicy = .filesAndEmptyDirectories
   }
 
   @discardableResult
@@ -98,6 +98,9 @@ struct ShareConsentTests {
       for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
       let (ann, owner) = (Person("/ann", filesystem), Person("/owner", filesystem))
       try await owner.mkdir("/p")
+      var rule = AttributeChange()
+      rule.trash = try TrashRule(keptSeconds: 86_400)
+      _ = try await filesystem.setAttributes(path("/p"), follow: true, rule, owner.request)
       try await ann.mkdir("/p/team")
       try await ann.share("/p/team", "/bob")
       try await body(ann, Person("/bob", filesystem), owner, domain)
@@ -109,7 +112,7 @@ struct ShareConsentTests {
     try await self.with { ann, bob, owner, domain in
       let again = try await ann.share("/p/team", "/bob", "/ann")
       #expect(again.info.share == again.former && again.info.rules.mode.rawValue == 0o700)
-      #expect(again.keyHolders == [path("/owner")])
+      #expect(again.keyHolders == [.root, path("/owner")])
       for name in ["/bbo", "\(domain.process.credential.path)"] {
         await expectRefusal(.notAPerson(path(name))) { try await ann.share("/p/team", name) }
         await expectRefusal(.notAPerson(path(name))) { try await ann.change("/p/team", .remove([path(name)])) }
