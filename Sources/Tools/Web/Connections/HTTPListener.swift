@@ -111,6 +111,10 @@ private struct TrackedChannel: ServerChildChannel {
       self.listener.certificate?.addTLS(to: channel, logger: logger) ?? channel.eventLoop.makeSucceededVoidFuture()
     }.flatMap {
       self.http.setup(channel: channel, logger: logger)
+    }.map { value in
+      // A stopping server drops the connections that it has just accepted. NIO traps if one of them is still open.
+      channel.closeFuture.whenComplete { _ in withExtendedLifetime(value) {} }
+      return value
     }
   }
 

@@ -18,7 +18,7 @@ struct LocalUser {
     (self.user, self.group) = (status.st_uid, status.st_gid)
   }
 
-  /// Gives up root's rights in all threads.
+  /// Continues as this user. This does not contain a break-in, because the idle main thread stays root.
   ///
   /// - Parameter isFinal: false if the program must become another user later.
   func become(isFinal: Bool) throws {
