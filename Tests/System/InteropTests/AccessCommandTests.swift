@@ -27,7 +27,7 @@ struct AccessCommandTests {
       run revoke /team /ann; has '/ann can still read and write /team/file (ownership)'
       run access /team/file; has '/ann read and write ownership'; has '/owner read mode, key of /'
       lacks 'anonymous|all people of'
-      btrpc ln /team/file /outside
+      btrpc chmod 0664 /team/file && btrpc ln /team/file /outside
       run access /team/file; has 'anonymous callers read another name'
       btrpc rm /outside
 

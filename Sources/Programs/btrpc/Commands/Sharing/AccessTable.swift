@@ -37,7 +37,7 @@ struct AccessTable: Encodable {
     } else if report.isShared, report.info.type == .directory {
       self.notes.append("The files inside were not checked, as you may not list them.")
     }
-    if !report.callerMayManage { self.notes.append("Links by other people are shown only to owners and managers.") }
+    if !report.callerMayManage { self.notes.append("Links by other people may be hidden from you.") }
     do {
       let links: [WebLink] = client.profile.path == nil ? [] : try await client.webLinks(around: report.path)
       self.links = links.filter(\.isUsable).map {
