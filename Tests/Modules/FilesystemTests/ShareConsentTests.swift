@@ -223,12 +223,8 @@ struct ShareConsentTests {
   @Test("No change at any moment of a gateway's rename brings a closed file into a share", arguments: [false, true])
   func races(movesFolder: Bool) async throws {
     try await self.with { ann, bob, _, domain in
-      let (gate, process, group) = (Gate(), domain.process, try #require(ann.filesystem.member))
-      let gateway = try await FilesystemParts(
-        gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
-        identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-        neighbours: RemoteLookups(), now: presentTime)
-      let remote = Person("/ann", gateway.core)
+      let gate = Gate()
+      let remote = Person("/ann", try await self.gateway(to: ann.filesystem, gate, domain))
       for moment in 0..<200 {
         let (folder, file, moved) = ("/p/d\(moment)", "/p/f\(moment)", "/p/team/d\(moment)")
         try await ann.mkdir(folder, "\(folder)/e")
@@ -242,6 +238,37 @@ struct ShareConsentTests {
       }
       Issue.record("The rename does not end.")
     }
+  }
+
+  @Test("A member cannot keep a hard link by making it while the folder enters a share", arguments: [true, false])
+  func linkRaces(movesFirst: Bool) async throws {
+    try await self.with { _, bob, _, domain in
+      let gate = Gate()
+      let remote = Person("/bob", try await self.gateway(to: bob.filesystem, gate, domain))
+      try await bob.mkdir("/p/kept", "/p/own")
+      for moment in 0..<200 {
+        let (folder, link, moved) = ("/p/own/d\(moment)", "/p/kept/\(moment)", "/p/team/d\(moment)")
+        try await bob.mkdir(folder, "\(folder)/e")
+        try await bob.save("\(folder)/e/f", 1)
+        gate.interrupt(after: moment) {
+          try? await movesFirst ? bob.link("\(folder)/e/f", link) : bob.move(folder, moved)
+        }
+        try? await movesFirst ? remote.move(folder, moved) : remote.link("\(folder)/e/f", link)
+        let (outside, inside) = (try? await bob.read(link), try? await bob.read("\(moved)/e/f"))
+        #expect((outside == nil) != (inside == nil), "moment \(moment)")
+        if !gate.endInterruption() { return #expect(moment > 3) }
+      }
+      Issue.record("The command does not end.")
+    }
+  }
+
+  private func gateway(to filesystem: Filesystem, _ gate: Gate, _ domain: InProcessDomain) async throws -> Filesystem {
+    let (process, group) = (domain.process, try #require(filesystem.member))
+    return try await FilesystemParts(
+      gatewayTo: GatedVolume(base: group, gate: gate, caller: process.credential), signatures: group.signatures,
+      identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+      neighbours: RemoteLookups(), now: presentTime
+    ).core
   }
 
   @Test("A folder can be shared with more directories than a commit can have records")

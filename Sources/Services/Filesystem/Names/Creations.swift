@@ -117,7 +117,7 @@ package struct Creations: Sendable {
   ///
   /// - Parameter make: adds the name to the edit, and returns the file's id. Called after permissions were checked.
   private func commitHardLink(
-    _ path: some FileReferenceConvertible, _ request: OperationContext, byteCount: Int,
+    _ path: some FileReferenceConvertible, to source: ResolvedPath, _ request: OperationContext, byteCount: Int,
     _ make:
       @escaping @Sendable (inout Edit, InodeState, PathComponent, ResolvedPath) async throws(FilesystemError) -> FileID
   ) async throws(FilesystemError) -> FileInfo {
@@ -133,8 +133,21 @@ package struct Creations: Sendable {
         guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
         return try await make(&edit, parent, name, place)
       }
+      // Block the queues of the directories that the link depends on, so that busy ones cannot starve it.
+      var bound: [InodeState] = []
+      if try await ShareConsent.bindsLink(
+        from: source.directories, to: place.directories, by: request.caller, self.core)
+      {
+        let common: Int = zip(source.directories, place.directories).prefix { $0 == $1 }.count
+        bound += source.way.dropFirst(min(common, source.way.count - 1))
+        bound += place.way.dropFirst(common)
+      }
       return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
-        guard let record = try await self.core.commitDirectoryChange(parent, change) else { throw .notFound }
+        let record: InodeRecord? =
+          bound.isEmpty
+          ? try await self.core.commitDirectoryChange(parent, change)
+          : try await self.core.commitExclusiveDirectoryChange(parent, together: bound, change)
+        guard let record else { throw .notFound }
         return self.core.info(of: record)
       }
     }
@@ -186,8 +199,9 @@ package struct Creations: Sendable {
   ) async throws(FilesystemError) -> FileInfo {
     _ = try request.writingPrincipal()
     // Replace compromised keys now. Later, this task blocks the directory's queue, and replacing them could deadlock.
-    _ = try await self.core.resolvedPath(of: existing, for: request.caller, follow: false, rotating: .ofDirectories)
-    return try await self.commitHardLink(path, request, byteCount: self.core.sectors.sectorSize) {
+    let source: ResolvedPath = try await self.core.resolvedPath(
+      of: existing, for: request.caller, follow: false, rotating: .ofDirectories)
+    return try await self.commitHardLink(path, to: source, request, byteCount: self.core.sectors.sectorSize) {
       edit, parent, name, newPlace throws(FilesystemError) in
       // Resolve the path here, in the directory's queue, so that no other change to the directory comes between.
       let (place, state, _, _) = try await self.core.resolveExistingFile(existing, for: request.caller, follow: false)

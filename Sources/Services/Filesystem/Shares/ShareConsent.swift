@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Sectors
 internal import Trust
 
 /// The rules for renames and hard links that enter or leave a share. They do not bind the owner of the root directory.
@@ -54,10 +55,24 @@ enum ShareConsent {
       throw .contended
     }
     let owner: TreePath = try await edit.attributes(of: entry.fileID).rules.owner
-    // Programs link their own files out of busy directories. Conditions on these directories would often fail.
-    let isBinding: Bool = owner != edit.caller.path
+    let isBinding: Bool = try await Self.bindsLink(from: source, to: target, by: edit.caller, edit.filesystem)
+    if isBinding, let parent = source.last, parent.generation == entry.fileID.generation {
+      // A `ConsentScan` has conditions only on directories. The new version makes it see the file's new name.
+      var draft = try await edit.draft(parent)
+      guard let attributes = draft.currentAttributes else { throw .contended }
+      draft.change(attributes, at: attributes.changed, actingFor: edit.actingFor)
+      edit.put(draft)
+    }
     guard let crossing = try await ShareCrossing.between(source, target, isBinding: isBinding, &edit) else { return }
     try await Self.require(crossing, of: entry.name, owner, hasOtherNames: true, edit)
+  }
+
+  /// Whether a new hard link must conflict with concurrent changes of the directories in which its two paths differ.
+  static func bindsLink(
+    from source: [FileID], to target: [FileID], by caller: CallerIdentity, _ core: Filesystem
+  ) async throws(FilesystemError) -> Bool {
+    guard source != target, core.member.map({ $0.formatLevel >= .shares }) ?? true else { return false }
+    return try await !core.ownsRootDirectory(caller)
   }
 
   private static func require(

@@ -7,8 +7,8 @@ extension Table {
       //                                                 root dir  any  key   proc stor gate else  gues anon
       Row("to a file that all may read",                 yes, yes, yes, yes,  no,  no,  no,  no,   yes, no,
           try: WebLinkCalls.make("/shop/list"), why: "A person could also send a copy."),
-      Row("to a file in a closed directory",             no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
-          try: WebLinkCalls.make("/safe/letter"), why: "A login reads for the link, and has no keys."),
+      Row("to a file in a closed directory",             no,  yes, no,  yes,  no,  no,  no,  no,   no,  no,
+          try: WebLinkCalls.make("/safe/letter"), why: "Keys do not count, but /kim is also in the access list."),
     ]),
     CallRows("blocktree.v1.WebLinkService/ListWebLinks", [
       Row("to a private file",                           yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
