@@ -115,7 +115,7 @@ struct JoinDomainCommandTests {
       "\(ann)")
     #expect(try await person.end().lines == [personCode, "/ann has joined"])
     #expect(try await self.btrpc(["ls", "/"], home: "ann").status == 0)
-    #expect(try await self.btrpc(["ls", "-ld", "/ann-files"]).output.hasPrefix("drwx------  1  /ann  /  "))
+    #expect(try await self.btrpc(["ls", "-ld", "/ann-private"]).output.hasPrefix("drwx------  1  /ann  /  "))
     for process in [second, first] { try await process.stop() }
   }
 

@@ -47,7 +47,7 @@ struct PersonalFolders: Sendable {
       let page = try await self.ifVisible { try await client.listPage(directory.text, includesInfo: true) }
       for entry in page?.entries ?? [] { found[directory.appending(entry.name, meansDirectory: true)] = entry.info }
     }
-    if let path = WebPath(directory: person.text + "-files"), found[path] == nil {
+    if let path = WebPath(directory: person.text + "-private"), found[path] == nil {
       found[path] = try await self.ifVisible { try await client.stat(path.text, followsLink: false) }
     }
     return found.map { Folder(path: $0.key, info: $0.value) }

@@ -149,7 +149,7 @@ struct UserInvite: ClientCommand {
       keys of the profile's authority do not leave it. Ctrl-C withdraws the code. With --json, the code and the result \
       are printed on one line each.
 
-      The person gets a private folder beside the credential, such as /ann-files.
+      The person gets a private folder beside the credential, such as /ann-private.
 
       With --device, the other machine becomes a further device of a person who has joined already.
 

@@ -6,7 +6,7 @@ internal import Trees
 /// The folder in which an invited person can store files at once.
 struct PrivateFolder {
   let person: String
-  var path: String { "\(self.person)-files" }
+  var path: String { "\(self.person)-private" }
 
   /// Creates the folder, and prints the result on standard error. Never changes an existing folder.
   func create(_ client: Client) async {
