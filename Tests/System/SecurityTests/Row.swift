@@ -18,6 +18,8 @@ struct Row: Sendable {
   /// Describes the request.
   let what: String
   let cells: [Party: Cell]
+  /// The login's cell, for a file that its person owns. Otherwise the login may do what all people may.
+  let login: Cell?
   let attempt: Attempt
   let door: Domain.Door
   /// Reasons that a refusal may have, besides PERMISSION_DENIED.
@@ -31,13 +33,15 @@ struct Row: Sendable {
   init(
     _ what: String, _ rootOwner: Cell, _ directoryOwner: Cell, _ person: Cell, _ keyHolder: Cell, _ process: Cell,
     _ store: Cell, _ gateway: Cell, _ neighbour: Cell, _ guest: Cell, _ anonymous: Cell, at door: Domain.Door = .front,
-    try attempt: @escaping Attempt, or refusals: Set<String> = [], ends: Set<String> = [], why: String
+    try attempt: @escaping Attempt, or refusals: Set<String> = [], ends: Set<String> = [], login: Cell? = nil,
+    why: String
   ) {
     self.what = what
     let cells = [
       rootOwner, directoryOwner, person, keyHolder, process, store, gateway, neighbour, guest, anonymous,
     ]
     self.cells = Dictionary(uniqueKeysWithValues: zip(Party.columns, cells))
+    self.login = login
     self.attempt = attempt
     self.door = door
     self.refusals = refusals
@@ -49,6 +53,7 @@ struct Row: Sendable {
     switch party {
     case .device: return self.cells[.rootOwner]
     case .login:
+      if let login { return login }
       let people: [Party] = [.rootOwner, .directoryOwner, .person, .keyHolder, .guest]
       return people.allSatisfy { self.cells[$0] == .yes } && Table.isOpenToLogins(call) ? .yes : .no
     default: return self.cells[party]

@@ -109,7 +109,7 @@ extension Asset {
       .facts dd { margin: 0; overflow-wrap: anywhere; }
 
       .cards > section, .notice, .hint { min-width: 0; overflow-wrap: anywhere; }
-      ul.rows, ul.holders { list-style: none; padding: 0; }
+      ul.rows, ul.holders { list-style: none; padding: 0; overflow-wrap: anywhere; }
       .rows li { display: flex; gap: .3rem .6rem; align-items: center; justify-content: space-between; flex-wrap: wrap; padding: .55rem 0; }
       .rows li + li { border-top: 1px solid var(--line); }
       .rows form { margin: 0; }

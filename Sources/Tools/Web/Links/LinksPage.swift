@@ -98,7 +98,7 @@ struct LinksPage: Sendable {
       "form", ["method": "post", "action": self.address],
       HTML("input", ["type": "hidden", "name": "withdraw", "value": link.id]), .button("Withdraw"))
     return HTML(
-      "li", [:], HTML("span", [:], target, HTML("br"), details),
+      "li", [:], HTML("span", [:], target, HTML("br", [:]), details),
       link.mayWithdraw && !self.site.isReadOnly ? withdraw : .none)
   }
 }

@@ -167,6 +167,23 @@ def file_manager(home: Household) -> None:
     assert home.dav("alice", "PUT", FOLDER + "c/note", "--data", "third")[0] == 403
 
 
+def visitor(home: Household) -> None:
+    """An outsider opens a folder's link with its password."""
+    command = ["btrpc", "--profile", "ann", "share", "link", FOLDER, "--url", home.origin, "--password-stdin"]
+    link = subprocess.check_output(command, input="open sesame", text=True).strip()
+    home.browser.open(link)
+    home.check_layout("visitor-password")
+    home.browser.type("input[name=password]", "open sesame")
+    home.follow("main form button")
+    assert PHOTO.removeprefix(FOLDER) in home.browser.text()
+    home.check_layout("visitor-folder")
+    btrpc("--profile", "ann", "share", "unlink", link)
+    home.browser.open(link)
+    home.check_layout("visitor-withdrawn")
+    home.browser.open(btrpc("--profile", "ann", "share", "link", PHOTO, "--url", home.origin).decode().strip())
+    home.check_layout("visitor-file")
+
+
 def remove_member(home: Household) -> None:
     """Bob loses his own file, and his grant for himself does not pass to its next version."""
     note = FOLDER + "c/note"
@@ -217,7 +234,7 @@ def main() -> None:
         browser.call("Security.setIgnoreCertificateErrors", ignore=True)
         home = Household(browser, server, {login["user"]: login["password"] for login in logins})
         try:
-            for step in [share, send_photo, file_manager, remove_member, read_only, people]:
+            for step in [share, send_photo, file_manager, visitor, remove_member, read_only, people]:
                 step(home)
         except (AssertionError, RuntimeError):
             print(browser.text()[:3000], file=sys.stderr)

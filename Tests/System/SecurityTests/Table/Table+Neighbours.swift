@@ -14,7 +14,7 @@ extension Table {
       Row("of a person in the root directory",           yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Neighbours.credential("/ann"), why: "Who somebody is, is no secret among those who can list it."),
       Row("of a person in a closed directory",           yes, yes, no,  yes,  yes, yes, yes, yes,  no,  no,
-          try: Neighbours.credential("/safe/zoe"),
+          try: Neighbours.credential("/safe/zoe"), login: yes,
           why: "Processes have to know who calls them; others learn no more than by Stat."),
     ]),
     CallRows("blocktree.v1.DiscoveryService/ListRoutes", [

@@ -19,7 +19,7 @@ extension Table {
           try: Sectors.records("/safe/letter"),
           why: "All directories above count, as for Stat. Whoever stores it has it on the disk."),
       Row("of a person in a closed directory",           yes, yes, no,  yes,  yes, yes, yes, no,   no,  no,
-          try: Sectors.records("/safe/zoe"), why: "As of a file. Processes elsewhere use ReadCredential."),
+          try: Sectors.records("/safe/zoe"), login: yes, why: "As of a file. Processes elsewhere use ReadCredential."),
       Row("of a closed directory, where it is stored",   yes, yes, no,  no,   yes, no,  yes, no,   no,  no,
           at: .vault, try: Sectors.records("/vault/closed/letter"),
           why: "The same at a machine that only stores, which also honours keys that were given above /vault."),
