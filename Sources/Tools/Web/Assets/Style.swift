@@ -90,6 +90,7 @@ extension Asset {
       .name.picture { background-image: url(/assets/picture.svg); }
       .name.link { background-image: url(/assets/link.svg); }
       .name.credential { background-image: url(/assets/credential.svg); }
+      .removed + form { margin-top: 1rem; }
       .removed td form { justify-content: end; flex-wrap: nowrap; }
 
       .preview { max-width: 100%; }
@@ -192,6 +193,7 @@ extension Asset {
         .people tr, .removed tr { display: flex; flex-wrap: wrap; padding: .4rem; }
         .people tr + tr, .removed tr + tr { border-top: 1px solid var(--line); }
         .people td, .removed td, .removed th { border: 0; padding-block: .15rem; }
+        .removed td, .removed th { flex: 0 0 50%; text-align: start; }
         .removed thead { background: var(--raised); }
         .people td, .removed td:last-child { flex: 1 1 100%; }
         .removed td input { flex: 1; width: 0; }

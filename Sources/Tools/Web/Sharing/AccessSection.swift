@@ -25,10 +25,12 @@ struct AccessSection: Sendable {
 
   /// Has both buttons if only some callers can read the file, such as everyone with a credential.
   private var modeForms: HTML {
-    .all(
+    // Below a closed directory, an open mode shares nothing.
+    let isOpen: Bool = self.report.holders.contains { $0.has(.mode) }
+    return .all(
       self.info.mode == self.info.modeOpenToAll ? .none : .form("open", [self.path], .button("Let everyone read")),
       self.info.mode == self.info.modeClosedToAll
-        ? .none : .form("close", [self.path], .button("Stop sharing with everyone")))
+        ? .none : .form("close", [self.path], .button(isOpen ? "Stop sharing with everyone" : "Make its mode private")))
   }
 
   private var entries: HTML {
