@@ -26,6 +26,7 @@ struct DrainFactsTests {
     "type": { $0.type = .directory },
     "rules": { $0.rules.mode = Mode(truncating: 0o600) },
     "readcaps": { $0.readcaps[0].epoch = 2 },
+    "share": { $0.share = Share(manager: .root) },
     "changed": { $0.changed = 2 },
     "explicitAccessTime": { $0.explicitAccessTime = 2 },
     "explicitModificationTime": { ($0.explicitModificationTime, $0.explicitTimeContentVersion) = (2, 1) },
