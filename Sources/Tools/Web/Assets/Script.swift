@@ -232,11 +232,16 @@ extension Asset {
           const entries = [...event.dataTransfer.items].map(item => item.webkitGetAsEntry?.()).filter(Boolean);
           const files = entries.length > 0 ? [] : [...event.dataTransfer.files];
           for (const file of files) add(file, directory);
+          const row = make("li", "Reading the dropped files…", { class: "reading hint" });
+          document.getElementById("uploads").append(row);
           for (const entry of entries) await addEntry(entry, directory);
+          row.remove();
           if (running === 0) renew();
         });
         // Ask before the user leaves the page, because that would abort the uploads.
-        addEventListener("beforeunload", event => { if (running > 0) event.preventDefault(); });
+        addEventListener("beforeunload", event => {
+          if (running > 0 || document.querySelector("#uploads .reading")) event.preventDefault();
+        });
       }
 
       // The arrow keys move between names, and a slash moves to the search field.
