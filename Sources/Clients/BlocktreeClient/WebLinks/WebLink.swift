@@ -24,7 +24,7 @@ package struct WebLink: Hashable, Sendable {
     (self.hasPassword, self.isUsable, self.mayWithdraw) = (message.hasPassword_p, message.isUsable, message.mayWithdraw)
   }
 
-  /// Whether the link is to this path, or to a folder above it.
+  /// Whether the link leads to this path, or to a folder above it.
   package func covers(_ path: String) -> Bool {
     guard let own = try? TreePath(parsing: self.path), let other = try? TreePath(parsing: path) else { return false }
     return own == other || self.isDirectory && own.isAncestor(of: other)
