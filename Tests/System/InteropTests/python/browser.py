@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Controls Chromium without a screen, by the DevTools protocol over a pipe. Needs only Debian's package."""
+"""Controls Chromium without a screen, by the DevTools protocol over a pipe. Needs only Debian's package and gcc."""
 
 import base64
 import json
@@ -27,11 +27,14 @@ class Browser:
         ]
         if os.geteuid() == 0:
             options.append("--no-sandbox")
+        library = f"{self.profile}/steady_network.so"
+        source = os.path.join(os.path.dirname(__file__), "steady_network.c")
+        subprocess.check_call(["gcc", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library, source])
         # Chromium reads from descriptor 3 and writes to descriptor 4.
         command = f'exec chromium "$@" 3<&{their_input} 4>&{their_output}'
         self.process = subprocess.Popen(
             ["bash", "-c", command, "chromium", *options, "about:blank"], pass_fds=[their_input, their_output],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            env={**os.environ, "LD_PRELOAD": library}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         os.close(their_input)
         os.close(their_output)
         self.number = 0

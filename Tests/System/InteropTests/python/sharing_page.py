@@ -126,7 +126,8 @@ def send_photo(home: Household) -> None:
     photo.write_bytes(png(120, 80))
     home.follow(f"a[href='/files{FOLDER}']")
     browser.choose("#upload", [photo])
-    browser.wait("document.querySelector('a.picture')")
+    # The listing can show the photo before the upload is answered. Until then, the page asks before it is left.
+    browser.wait("document.querySelector('a.picture') && !document.querySelector('#uploads li')")
     home.check_layout("folder")
     home.open(f"/files{PHOTO}")
     assert browser.run("document.querySelector('img').naturalWidth") == 120
