@@ -1406,9 +1406,38 @@ public nonisolated struct Blocktree_V1_FindSharesResponse: Sendable {
   public var folders: [Blocktree_V1_FileId] = []
 
   /// The delegated directories that the cluster stores below the caller's directory.
-  public var clusters: [Blocktree_V1_ServedDirectory] = []
+  public var children: [Blocktree_V1_FindSharesResponse.Child] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  /// The cluster of a delegated directory.
+  public nonisolated struct Child: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    /// The generation that stores new files in the directory.
+    public var generation: UInt64 = 0
+
+    /// The path of the directory.
+    public var path: String = String()
+
+    /// The id of the directory itself.
+    public var fileID: Blocktree_V1_FileId {
+      get {_fileID ?? Blocktree_V1_FileId()}
+      set {_fileID = newValue}
+    }
+    /// Returns true if `fileID` has been explicitly set.
+    public var hasFileID: Bool {self._fileID != nil}
+    /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+    public mutating func clearFileID() {self._fileID = nil}
+
+    public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    public init() {}
+
+    fileprivate var _fileID: Blocktree_V1_FileId? = nil
+  }
 
   public init() {}
 }
@@ -3511,7 +3540,7 @@ nonisolated extension Blocktree_V1_FindSharesRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Blocktree_V1_FindSharesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FindSharesResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}folders\0\u{1}clusters\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}folders\0\u{2}\u{2}children\0\u{b}clusters\0\u{c}\u{2}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3520,7 +3549,7 @@ nonisolated extension Blocktree_V1_FindSharesResponse: SwiftProtobuf.Message, Sw
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.folders) }()
-      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.clusters) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.children) }()
       default: break
       }
     }
@@ -3530,15 +3559,59 @@ nonisolated extension Blocktree_V1_FindSharesResponse: SwiftProtobuf.Message, Sw
     if !self.folders.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.folders, fieldNumber: 1)
     }
-    if !self.clusters.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.clusters, fieldNumber: 2)
+    if !self.children.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.children, fieldNumber: 3)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_FindSharesResponse, rhs: Blocktree_V1_FindSharesResponse) -> Bool {
     if lhs.folders != rhs.folders {return false}
-    if lhs.clusters != rhs.clusters {return false}
+    if lhs.children != rhs.children {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindSharesResponse.Child: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = Blocktree_V1_FindSharesResponse.protoMessageName + ".Child"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}path\0\u{3}file_id\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.generation) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.generation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.generation, fieldNumber: 1)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 2)
+    }
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindSharesResponse.Child, rhs: Blocktree_V1_FindSharesResponse.Child) -> Bool {
+    if lhs.generation != rhs.generation {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs._fileID != rhs._fileID {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -103,7 +103,7 @@ final class RemoteVolume: Volume {
     guard folders.count == answer.folders.count, folders.allSatisfy({ $0.generation == self.generation }) else {
       throw .malformedAnswer("folders")
     }
-    return ShareIndex.Found(folders: folders, children: answer.clusters.compactMap { ChildCluster($0) })
+    return ShareIndex.Found(folders: folders, children: answer.children.compactMap { ChildCluster($0) })
   }
 
   // MARK: Records

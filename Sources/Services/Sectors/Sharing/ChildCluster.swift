@@ -25,12 +25,12 @@ package struct ChildCluster: Hashable, Sendable {
 }
 
 extension ChildCluster {
-  package init?(_ message: Blocktree_V1_ServedDirectory) {
+  package init?(_ message: Blocktree_V1_FindSharesResponse.Child) {
     guard let path = try? TreePath(parsing: message.path), let id = try? FileID(message.fileID) else { return nil }
     self.init(generation: Generation(message.generation), path: path, directory: id)
   }
 
-  var message: Blocktree_V1_ServedDirectory {
+  var message: Blocktree_V1_FindSharesResponse.Child {
     .with { ($0.generation, $0.path, $0.fileID) = (self.generation.rawValue, "\(self.path)", self.directory.message) }
   }
 }

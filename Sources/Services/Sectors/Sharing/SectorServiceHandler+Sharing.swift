@@ -26,6 +26,6 @@ extension SectorServiceHandler {
     let person: TreePath? = try? TreePath(parsing: request.person)
     guard person != nil || request.person.isEmpty else { throw SectorError.invalid(field: "person") }
     let found: ShareIndex.Found = try await ShareIndex(self.cluster).find(of: person, for: caller)
-    return .with { ($0.folders, $0.clusters) = (found.folders.map(\.message), found.children.map(\.message)) }
+    return .with { ($0.folders, $0.children) = (found.folders.map(\.message), found.children.map(\.message)) }
   }
 }

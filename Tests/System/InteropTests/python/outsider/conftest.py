@@ -13,7 +13,7 @@ def pytest_configure(config: pytest.Config) -> None:
     stubs = TemporaryDirectory()
     config.add_cleanup(stubs.cleanup)
     schema = Path(__file__).parents[5] / "Schema"
-    files = [f"blocktree/v1/{name}.proto" for name in ("types", "inode", "directory", "credential", "sector")]
+    files = [f"blocktree/v1/{name}.proto" for name in ("types", "inode", "directory", "sector")]
     options = [f"-I{schema}", f"--python_out={stubs.name}", f"--grpc_python_out={stubs.name}"]
     assert protoc.main(["protoc", *options, *files]) == 0
     Path(stubs.name, "blocktree/__init__.py").touch()
