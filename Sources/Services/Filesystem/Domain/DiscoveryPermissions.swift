@@ -32,7 +32,7 @@ package struct DiscoveryPermissions: Sendable {
   ) async throws(FilesystemError) -> DiscoveryPermissionDecision {
     // Anonymous callers have the permissions of everyone, which are checked later if they matter.
     let access: PathAccess = caller == .anonymous ? .open : try await self.core.accessAboveHome(for: caller)
-    var walk = DiscoveryPermissionWalk(caller: caller, access: access)
+    var walk = DiscoveryPermissionWalk(caller: caller, access: access, holdsKey: self.core.holdsAncestorReadcap(caller))
     var lookCount = 0
     var state = self.core.homeDirectory
     var isThere = true
@@ -127,12 +127,15 @@ struct DiscoveryPermissionWalk: Sendable {
   /// Whether the caller may read the last directory, and pass all above it.
   private var callerMayReadLast = false
   /// Whether a readcap gives the caller the key of the last directory.
-  private var callerCanDecryptLast = false
+  private var callerCanDecryptLast: Bool
 
-  /// - Parameter access: the caller's access by the directories above the first one.
-  init(caller: CallerIdentity, access: PathAccess) {
+  /// - Parameters:
+  ///   - access: the caller's access by the directories above the first one.
+  ///   - holdsKey: whether the caller has the key of one of these directories.
+  init(caller: CallerIdentity, access: PathAccess, holdsKey: Bool) {
     self.caller = caller
     self.access = access
+    self.callerCanDecryptLast = holdsKey
   }
 
   /// Whether the rest of the path can still permit the query. Below a closed directory, it cannot for anonymous

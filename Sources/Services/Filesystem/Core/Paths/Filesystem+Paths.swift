@@ -290,7 +290,7 @@ extension Filesystem {
   }
 
   /// Whether the caller has a readcap for a directory above the home that also opens the home.
-  private func holdsAncestorReadcap(_ caller: CallerIdentity) -> Bool {
+  func holdsAncestorReadcap(_ caller: CallerIdentity) -> Bool {
     guard !self.home.path.isRoot, caller != .anonymous, let home = self.ancestors.home,
       let ancestors = self.ancestors.ancestorRecords
     else { return false }

@@ -272,10 +272,6 @@ extension Filesystem {
       if self.ancestors.ancestorRecords == nil { try outcome.get() }
     }
     guard let ancestors = self.ancestors.ancestorRecords else { return .unknown }
-    // From the root down, because a readcap for a directory opens everything below it.
-    return ancestors.reversed().reduce(PathAccess.open) { above, record in
-      let access: PathAccess = above.entering(record.attributes.part, for: caller)
-      return access.share == nil && self.holdsReadcap(caller, record) ? .open : access
-    }
+    return ancestors.reversed().reduce(PathAccess.open) { $0.entering($1.attributes.part, for: caller) }
   }
 }
