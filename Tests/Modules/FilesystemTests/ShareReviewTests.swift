@@ -35,16 +35,37 @@ struct ShareReviewTests {
     return try process.files.renewLeases(files.map(\.address), for: Self.ann).map { $0 != nil }
   }
 
+  private static func gateway(_ domain: InProcessDomain, _ filesystem: Filesystem) async throws -> Process {
+    let (member, node) = (try #require(filesystem.member), domain.process)
+    let gateway = try await FilesystemParts(
+      gatewayTo: GatedVolume(base: member, gate: Gate(), caller: node.credential), signatures: member.signatures,
+      identity: node.credential, keys: node.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+      neighbours: RemoteLookups(), now: presentTime)
+    return Process(gateway.core)
+  }
+
+  /// Which files Ann can open again; by default, with their first proofs.
+  private static func reopen(
+    _ files: [OpenFiles.Opened], with proof: [UInt8]? = nil, at process: Process
+  ) async throws -> [Bool] {
+    var results: [Bool] = []
+    for file in files {
+      let place = FileReference(path("/any"), .init(file.info.fileID))
+      do throws(FilesystemError) {
+        _ = try await process.files.open(place, writes: true, after: proof ?? file.proof, for: Self.ann, with: nil)
+        results.append(true)
+      } catch {
+        results.append(false)
+      }
+    }
+    return results
+  }
+
   @Test("A member loses writes and locks with its role, and all files when it is removed", arguments: [false, true])
   func removal(atGateway: Bool) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
       try await Self.prepare(domain, filesystem)
-      let (member, node) = (try #require(filesystem.member), domain.process)
-      let gateway = try await FilesystemParts(
-        gatewayTo: GatedVolume(base: member, gate: Gate(), caller: node.credential), signatures: member.signatures,
-        identity: node.credential, keys: node.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
-        neighbours: RemoteLookups(), now: presentTime)
-      let process = Process(atGateway ? gateway.core : filesystem)
+      let process: Process = atGateway ? try await Self.gateway(domain, filesystem) : Process(filesystem)
       for name in ["/team", "/team/sub", "/open"] { try await filesystem.makeDirectory(name, mode: 0o777) }
       var files: [OpenFiles.Opened] = []
       for name in ["/team/sub/early", "/open/moved", "/open/outside"] {
@@ -117,6 +138,88 @@ struct ShareReviewTests {
         try await process.files.open(place, writes: false, after: files[0].proof, for: Self.ann)
       }
       await process.end()
+    }
+  }
+
+  @Test("A deleted file stays in its renamed share when its directory is gone", arguments: [false, true])
+  func deletedDirectory(atGateway: Bool) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await Self.prepare(domain, filesystem)
+      let process: Process = atGateway ? try await Self.gateway(domain, filesystem) : Process(filesystem)
+      for name in ["/team", "/team/sub", "/open"] { try await filesystem.makeDirectory(name, mode: 0o777) }
+      try await Self.share("/team", mayWrite: true, filesystem)
+      try await filesystem.put("/team/sub/other", [1], mode: 0o600)
+      var files: [OpenFiles.Opened] = []
+      for name in ["/team/sub/own", "/team/sub/other", "/open/moved", "/open/outside"] {
+        files.append(try await process.make(name, for: Self.ann))
+      }
+      let reader: FileReader = try await process.filesystem.openForReading(path("/team/sub/own"), for: Self.ann)
+      // This opening keeps the deleted file, so that a proof could reach it.
+      let keeper = Process(filesystem)
+      _ = try await keeper.open("/team/sub/own")
+      try await filesystem.move("/open/moved", to: "/team/moved")
+      for name in ["/team/sub/own", "/team/sub/other", "/team/sub", "/team/moved", "/open/outside", "/open"] {
+        try await filesystem.remove(name)
+      }
+      try await filesystem.move("/team", to: "/renamed")
+      // Another share at the old path does not count.
+      if atGateway {
+        try await filesystem.makeDirectory("/team")
+        try await Self.share("/team", mayWrite: true, filesystem)
+      }
+      #expect(try await Self.review(files, at: process) == [true, true, true, true])
+      #expect(try await Self.reopen(files, at: process) == [true, true, true, true])
+      try await reader.requireSharePermission(in: process.filesystem)
+
+      try await Self.share("/renamed", mayWrite: nil, filesystem)
+      #expect(try await Self.review(files, at: process) == [false, false, false, true])
+      #expect(try await Self.reopen(files, at: process) == [false, false, false, true])
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await reader.requireSharePermission(in: process.filesystem)
+      }
+      try await filesystem.remove("/renamed")
+      #expect(try await Self.reopen(files, at: process) == [false, false, false, true])
+      for running in [process, keeper] { await running.end() }
+    }
+  }
+
+  @Test("A proof from before a share does not work again after it", arguments: [false, true])
+  func earlyProof(endsShare: Bool) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await Self.prepare(domain, filesystem)
+      let process = Process(filesystem)
+      try await filesystem.makeDirectory("/team", mode: 0o777)
+      try await filesystem.makeDirectory("/closed", mode: 0o700)
+      var files: [OpenFiles.Opened] = []
+      for name in ["/team/file", "/outside"] {
+        try await filesystem.put(name, [1], mode: 0o666)
+        files.append(try await process.make(name, for: Self.ann))
+      }
+      try await Self.share("/team", mayWrite: true, filesystem)
+      process.wait(OpenFileLimits.maintenanceInterval * 1.01)
+      await process.files.runDueMaintenance()
+      let proofs: [[UInt8]] = try process.files.renewLeases(files.map(\.address), for: Self.ann).map { $0?.proof ?? [] }
+      #expect(proofs.map(\.isEmpty) == [false, true])
+      try await Self.share("/team", mayWrite: nil, filesystem)
+      #expect(try await Self.review(files, at: process) == [false, true])
+
+      if endsShare {
+        try await filesystem.parts.shares.change(path("/team"), .end, filesystem.asOwner)
+      } else {
+        try await filesystem.move("/team/file", to: "/closed/file")
+      }
+      try await filesystem.move("/outside", to: "/closed/outside")
+      #expect(try await Self.reopen(files, at: process) == [false, true])
+      let other = Process(filesystem)
+      #expect(try await Self.reopen([files[0]], with: proofs[0], at: other) == [false])
+      #expect(try await Self.reopen([files[1]], at: other) == [true])
+
+      // An opening after the share keeps its permissions as usual.
+      try await filesystem.move(endsShare ? "/team/file" : "/closed/file", to: "/later")
+      let later: OpenFiles.Opened = try await process.make("/later", for: Self.ann)
+      try await filesystem.move("/later", to: "/closed/later")
+      #expect(try await Self.reopen([later], at: process) == [true])
+      for running in [process, other] { await running.end() }
     }
   }
 

@@ -25,8 +25,7 @@ package struct FileReads: Sendable {
       try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file || state.type == .credential else { throw .wrongType }
-      let directory: FileID? = place.access.share == nil ? nil : place.parentWithinHome?.fileID
-      let use = FileUse(fileID: state.fileID, caller: caller, path: place.path, sharedDirectory: directory)
+      let use = FileUse(fileID: state.fileID, caller: caller, path: place.path, shareLocation: place.shareLocation)
       return try await FileReader.pinning(known, state, in: self.core)?.serving(use, place.access)
     }
   }

@@ -31,7 +31,7 @@ struct FileHandles: Sendable {
     }
     return FoundFile(
       path: place.path, inode: state, info: self.core.info(of: known.record, key: state.key), permitted: permitted,
-      sharedDirectory: DirectoryInShare(place.parentWithinHome?.fileID, place.access))
+      sharedDirectory: DirectoryInShare(place.shareLocation, place.access))
   }
 
   /// Finds a file that a caller had open at a process that no longer runs.

@@ -145,18 +145,24 @@ final class OpenFile: Sendable {
 
   var use: FileUse {
     self.state.withLock {
-      FileUse(fileID: self.fileID, caller: self.caller, path: $0.path, sharedDirectory: $0.sharedDirectory?.fileID)
+      FileUse(fileID: self.fileID, caller: self.caller, path: $0.path, shareLocation: $0.sharedDirectory?.location)
     }
   }
 
   /// Takes lost permissions away. Closes the file if none remain, or if its locks may rely on a lost one.
-  func restrict(to verdict: ShareReview.Verdict) {
+  ///
+  /// - Returns: the file's location if it has entered a share. The caller then gets a proof that names this share.
+  func restrict(to verdict: ShareReview.Verdict) -> ShareLocation? {
     self.state.withLock { state in
+      let location: ShareLocation? = verdict.directory?.location
+      let entered: ShareLocation? = location?.folder == state.sharedDirectory?.location.folder ? nil : location
+      if entered != nil { state.lastProofTime = nil }
       state.sharedDirectory = verdict.directory
-      if state.permitted.isSubset(of: verdict.permitted) { return }
+      if state.permitted.isSubset(of: verdict.permitted) { return entered }
       state.permitted.formIntersection(verdict.permitted)
       let mayHaveLocks: Bool = state.token != 0 || !state.changeCount.isMultiple(of: 2)
       if state.permitted.isEmpty || mayHaveLocks { state.closeReason = state.closeReason ?? .revoked }
+      return entered
     }
   }
 

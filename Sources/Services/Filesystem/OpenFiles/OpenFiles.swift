@@ -71,6 +71,7 @@ package final class OpenFiles: Sendable {
   private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countPerPrincipalMax)
   let now: @Sendable () -> Instant
   let state = Mutex(State())
+  let shareHistory: ShareHistory
 
   /// Time limit for closing all files at shutdown.
   private static let shutdownTimeout = Duration.seconds(2)
@@ -86,6 +87,7 @@ package final class OpenFiles: Sendable {
     now: @escaping @Sendable () -> Instant = { .now }
   ) {
     self.parts = parts
+    self.shareHistory = ShareHistory(parts.core)
     self.runtime = runtime
     self.findEndedActors = findEnded
     self.isCredentialRemoved = isRemoved
@@ -233,10 +235,14 @@ package final class OpenFiles: Sendable {
     do throws(FilesystemError) {
       var found: FoundFile = try await self.parts.handles.file(reopenedBy: proof)
       var review = ShareReview(self.filesystem)
-      let use = FileUse(fileID: known.file, caller: caller, path: found.path, sharedDirectory: proof.sharedDirectory)
+      let location: ShareLocation? = self.shareHistory.location(after: proof) ?? proof.shareLocation
+      let use = FileUse(fileID: known.file, caller: caller, path: found.path, shareLocation: location)
       if let verdict = try await review.verdict(on: use) {
         found.permitted.formIntersection(verdict.permitted)
         found.sharedDirectory = verdict.directory
+        if let present = verdict.directory?.location, present.folder != location?.folder {
+          self.shareHistory.record(known.file, at: present)
+        }
       }
       guard found.permitted.contains(writes ? .write : .read) else { return nil }
       return try await self.registerHandle(found)

@@ -24,8 +24,8 @@ struct OpeningProof: Hashable, Sendable {
   /// The key of the file; nil if there is none. Needed when the file has no name any more, so that no directory
   /// contains its key.
   let key: SealedOpenFileKey?
-  /// The directory of a file that was in a share.
-  let sharedDirectory: FileID?
+  /// Nil if the file was not in a share.
+  let shareLocation: ShareLocation?
 
   /// Nanoseconds for which a proof is valid.
   static let lifetime: UInt64 = 86_400_000_000_000
@@ -34,7 +34,8 @@ struct OpeningProof: Hashable, Sendable {
   private static let label = "blocktree/open-file"
 
   /// The proof in `CanonicalWriter`'s encoding, version 1: generation, inode, process, principal, permissions,
-  /// `wasPermittedWithoutReadcap`, path, time, sealed key. In a share, generation and inode of the directory follow.
+  /// `wasPermittedWithoutReadcap`, path, time, sealed key. In a share, generation and inode of the directory follow,
+  /// and those of the shared folder.
   var bytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.label)
     writer.write(self.fileID.generation.rawValue)
@@ -46,9 +47,9 @@ struct OpeningProof: Hashable, Sendable {
     writer.write(bytes: self.lastKnownPath.bytes)
     writer.write(UInt64(bitPattern: self.issued))
     writer.write(bytes: self.key?.bytes ?? [])
-    if let sharedDirectory {
-      writer.write(sharedDirectory.generation.rawValue)
-      writer.write(sharedDirectory.inode.rawValue)
+    for directory in self.shareLocation.map({ [$0.directory, $0.folder] }) ?? [] {
+      writer.write(directory.generation.rawValue)
+      writer.write(directory.inode.rawValue)
     }
     return writer.bytes
   }
@@ -63,10 +64,14 @@ struct OpeningProof: Hashable, Sendable {
     self.lastKnownPath = try Self.path(&reader)
     self.issued = Int64(bitPattern: try reader.integer())
     self.key = SealedOpenFileKey(bytes: try reader.bytes(countMax: SealedOpenFileKey.byteCount))
-    let isAtEnd: Bool = (try? reader.requireAtEnd()) != nil
-    self.sharedDirectory =
-      isAtEnd ? nil : FileID(generation: Generation(try reader.integer()), inode: InodeNumber(try reader.integer()))
+    let (directory, folder): (FileID?, FileID?) = (try Self.optionalID(&reader), try Self.optionalID(&reader))
+    self.shareLocation = directory.map { ShareLocation(directory: $0, folder: folder ?? $0) }
     try reader.requireAtEnd()
+  }
+
+  private static func optionalID(_ reader: inout CanonicalReader) throws(TrustError) -> FileID? {
+    if (try? reader.requireAtEnd()) != nil { return nil }
+    return FileID(generation: Generation(try reader.integer()), inode: InodeNumber(try reader.integer()))
   }
 
   private static func path(_ reader: inout CanonicalReader) throws(TrustError) -> TreePath {
@@ -85,7 +90,7 @@ struct OpeningProof: Hashable, Sendable {
     self.lastKnownPath = file.path
     self.issued = issued
     self.key = key
-    self.sharedDirectory = file.use.sharedDirectory
+    self.shareLocation = file.use.shareLocation
   }
 }
 

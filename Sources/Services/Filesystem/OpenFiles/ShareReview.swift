@@ -6,13 +6,13 @@ internal import Trust
 
 /// A directory at or below a shared folder, with a caller's access to the files in it.
 struct DirectoryInShare: Sendable {
-  let fileID: FileID
+  let location: ShareLocation
   let access: PathAccess
 
   /// Nil outside shared folders.
-  init?(_ fileID: FileID?, _ access: PathAccess) {
-    guard let fileID, access.share != nil else { return nil }
-    self.fileID = fileID
+  init?(_ location: ShareLocation?, _ access: PathAccess) {
+    guard let location, access.share != nil else { return nil }
+    self.location = location
     self.access = access
   }
 }
@@ -23,8 +23,8 @@ struct FileUse: Sendable {
   let caller: CallerIdentity
   /// The path where the file was last found.
   let path: TreePath
-  /// The directory where the file was last found, if it was in a share.
-  let sharedDirectory: FileID?
+  /// Where the file was last found, if it was in a share.
+  let shareLocation: ShareLocation?
 }
 
 /// Finds the present permissions for files in use that are in a share, or have just left one. Such files do not keep
@@ -52,7 +52,10 @@ struct ShareReview: Sendable {
     let record: InodeRecord? = try await self.record(use.fileID)
     guard let file = record.map({ FileInfo($0) }) ?? lastInfo else { throw .notFound }
     var parents: [FileID] = record?.links.part.parents ?? []
-    if parents.isEmpty { parents = [try await self.formerDirectory(of: use)] }
+    if parents.isEmpty {
+      guard let former = try await self.formerDirectory(of: use, record?.links.part.pending) else { return Verdict() }
+      parents = [former]
+    }
     var verdict = Verdict()
     for parent in parents {
       guard let way = try await self.way(to: parent) else { continue }
@@ -66,15 +69,26 @@ struct ShareReview: Sendable {
         verdict.permitted.insert(wanted)
       }
       if verdict.directory?.access.isShareWriter(of: file, use.caller) != true {
-        verdict.directory = DirectoryInShare(parent, access) ?? verdict.directory
+        let folder: AttributesPart? = way.last { $0.share != nil || $0.fileID == self.core.home.fileID }
+        let location: ShareLocation? = folder.map { ShareLocation(directory: parent, folder: $0.fileID) }
+        verdict.directory = DirectoryInShare(location, access) ?? verdict.directory
       }
     }
-    return verdict.directory == nil && use.sharedDirectory == nil ? nil : verdict
+    return verdict.directory == nil && use.shareLocation == nil ? nil : verdict
   }
 
-  /// The directory that decides about a file without a name: its last one, or the nearest one above that still exists.
-  private mutating func formerDirectory(of use: FileUse) async throws(FilesystemError) -> FileID {
-    if let last = use.sharedDirectory, try await self.directory(last) != nil { return last }
+  /// The directory that decides about a file without a name: its last one, or else its shared folder. The old path
+  /// counts only if no share is known, because it may lead elsewhere now.
+  ///
+  /// - Returns: nil if the shared folder was deleted, so that it has no members.
+  private mutating func formerDirectory(of use: FileUse, _ mark: PendingMark?) async throws(FilesystemError) -> FileID?
+  {
+    for case let id? in [mark?.directory ?? use.shareLocation?.directory, use.shareLocation?.folder] {
+      do throws(FilesystemError) { if try await self.directory(id) != nil { return id } } catch {
+        guard case .permissionDenied = error else { throw error }
+      }
+    }
+    guard use.shareLocation == nil else { return nil }
     var directory: InodeState = self.core.homeDirectory
     for name in use.path.components.dropFirst(self.core.home.path.depth).dropLast() {
       guard directory.key != nil, let entry = try await self.core.recordAndEntry(for: name, in: directory)?.entry,
@@ -140,7 +154,7 @@ extension ShareReview {
   private static let filesPerReviewMin: Int = 16
 
   /// Takes permissions away from open files. A file that cannot be checked now keeps them until the next call.
-  static func restrict(_ files: [OpenFile], in core: Filesystem) async {
+  static func restrict(_ files: [OpenFile], in core: Filesystem, history: ShareHistory) async {
     // Shares need this level in the root cluster.
     if core.home.path.isRoot, let level = try? await core.sectors.appliedFormatLevel(), level < .shares { return }
     let count: Int = max(Self.filesPerReviewMin, files.count / Self.concurrencyMax + 1)
@@ -149,7 +163,8 @@ extension ShareReview {
         group.addTask {
           var review = ShareReview(core)
           for file in files[start...].prefix(count) {
-            if let verdict = try? await review.verdict(on: file.use) { file.restrict(to: verdict) }
+            guard let verdict = try? await review.verdict(on: file.use) else { continue }
+            if let entered = file.restrict(to: verdict) { history.record(file.fileID, at: entered) }
           }
         }
       }

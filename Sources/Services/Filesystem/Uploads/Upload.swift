@@ -28,6 +28,7 @@ package struct Upload: Sendable {
   var parentName: FoundDirectoryName?
   /// Whether the caller may pass all directories on the way.
   var access: PathAccess
+  var shareLocation: ShareLocation?
   let mustBeNew: Bool
   let takesName: Bool
   let replaced: ExpectedFile?
@@ -247,7 +248,7 @@ package struct Upload: Sendable {
               to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
               self.request)
           else { return nil }
-          (self.parent, self.name, self.access) = (parent, name, place.access)
+          (self.parent, self.name, self.access, self.shareLocation) = (parent, name, place.access, place.shareLocation)
           (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
           self.displacement = await self.uploads.displacement(
             byUploadTo: place, mustBeNew: self.mustBeNew, self.request)

@@ -39,7 +39,7 @@ package struct Uploads: Sendable {
       return Upload(
         uploads: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
         hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
-        access: place.access, mustBeNew: mustBeNew,
+        access: place.access, shareLocation: place.shareLocation, mustBeNew: mustBeNew,
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
         displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
         change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
@@ -151,7 +151,7 @@ package struct Uploads: Sendable {
       try await prepare(upload.fileID)
       let info = try await upload.finish(modified: nil)
       let state: InodeState = self.core.inodes.state(upload.fileID, type: .file, key: upload.key)
-      return (info, state, DirectoryInShare(upload.parent.fileID, upload.access))
+      return (info, state, DirectoryInShare(upload.shareLocation, upload.access))
     } catch {
       await upload.abandon()
       throw error

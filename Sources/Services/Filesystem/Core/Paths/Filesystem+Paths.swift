@@ -30,6 +30,8 @@ struct ResolvedPath: Sendable {
   var isFoundKeyCompromised = false
   /// The name of the parent directory, for `Edit.requireSameName(_:_:)`.
   var parentName: FoundDirectoryName?
+  /// Nil outside shared folders, and without `nameWithinHome`.
+  var shareLocation: ShareLocation?
 
   /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
   var directories: [FileID] { self.way.map(\.fileID) }
@@ -131,6 +133,7 @@ extension Filesystem {
     ) {
       // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
       if self.holdsReadcap(caller, record) { way.setCallerHoldsKey() }
+      if record.attributes.part.share != nil { way.setShared() }
       access = access.entering(record.attributes.part, for: caller)
       if !mayFollow { access.isOpen = false }
       if !access.isOpen, caller == .anonymous { throw .permissionDenied }
@@ -211,7 +214,7 @@ extension Filesystem {
           access: access,
           way: way.directories, path: try way.path(name),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
-          parentName: parentName)
+          parentName: parentName, shareLocation: way.shareLocation(access))
       }
       try await self.requireNotDrainStaging(entry, in: directory, for: caller)
       let state = try await self.state(of: entry)
@@ -242,7 +245,7 @@ extension Filesystem {
           access: access,
           way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
           firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
-          parentName: parentName)
+          parentName: parentName, shareLocation: way.shareLocation(access))
       }
     }
   }

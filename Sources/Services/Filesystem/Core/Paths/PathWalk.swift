@@ -20,6 +20,7 @@ struct PathWalk: Sendable {
     var isCompromised = false
     /// Whether the caller has the key of this directory, or of one above it.
     var isReadable = false
+    var isShared: Bool = false
     /// The caller's access by the directories above this one.
     var access: PathAccess
   }
@@ -50,6 +51,18 @@ struct PathWalk: Sendable {
   /// Records that the caller has the key of the last directory.
   mutating func setCallerHoldsKey() {
     if !self.findings.isEmpty { self.findings[self.findings.count - 1].isReadable = true }
+  }
+
+  /// Records that the last directory is a shared folder.
+  mutating func setShared() {
+    if !self.findings.isEmpty { self.findings[self.findings.count - 1].isShared = true }
+  }
+
+  /// The location of the files in the last directory; nil outside shared folders.
+  func shareLocation(_ access: PathAccess) -> ShareLocation? {
+    guard access.share != nil else { return nil }
+    let folder: InodeState = self.directories[self.findings.lastIndex(where: \.isShared) ?? 0]
+    return ShareLocation(directory: self.directory.fileID, folder: folder.fileID)
   }
 
   /// The first entry below the home whose key is compromised.
