@@ -32,7 +32,10 @@ struct Restore: AsyncParsableCommand {
 
       The backup still has principals that were removed, or got new keys, after it was made. The node's directory \
       remembers them, and keeps them out. A new directory does not know them, so the command lists all principals of \
-      the backup. Name those to keep out with --except.
+      the backup. Name those to keep out with --except. The node replaces the keys that such people and devices held.
+
+      Permissions and members of shared folders are those of the backup. Restoring the root cluster ends all links \
+      for outsiders.
 
       FILE was made by 'btrpc cluster backup', or is a file ID.backup in a folder of 'btrpc backup'; - is standard \
       input. The whole backup is checked before the store is created.
@@ -136,6 +139,8 @@ struct Restore: AsyncParsableCommand {
           + "more recent changes")
     }
     self.printDamagedFiles(result.backup)
+    Output.line("permissions and members of shared folders are those of the backup: repeat later changes")
+    if result.backup.generation == 1 { Output.line("all links for outsiders have ended, if there were any") }
     self.printPrincipals(result)
     if let revived = result.recreatedProcess { try await self.printNextSteps(revived, result.process, directory) }
   }

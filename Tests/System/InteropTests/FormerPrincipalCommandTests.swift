@@ -79,6 +79,49 @@ struct FormerPrincipalCommandTests {
     try await node.stop()
   }
 
+  @Test("a restore ends all links, and replaces the keys of the people and devices that it locks out")
+  func restoredAccess() async throws {
+    var node = try await self.node.start()
+    try await Shell(directory: self.directory, profile: "\(self.node.directory)/profile").succeed(
+      """
+      btrpc cluster raise-format
+      for name in ann zoe; do btrpc user add /$name --create-profile $name; done
+      for name in ann owner zoe; do btrpc user add /$name --device pc --create-profile $name@pc; done
+      for name in ann ann@pc owner@pc zoe zoe@pc; do
+        echo text | btrpc put - /of-$name
+        btrpc grant /of-$name /$name --key
+      done
+      BLOCKTREE_LOGINS=$PWD/logins btrpc login add /ann
+      link=$(btrpc --profile ann share link /of-ann --url https://localhost)
+      btrpc cluster backup backup
+      btrpc share unlink $link
+      """)
+    try await node.stop()
+
+    // The owner's profile is lost too, so the owner gets new keys.
+    let key = "\(self.directory)/root-key.pem"
+    try FileManager.default.moveItem(atPath: "\(self.node.directory)/root-key.pem", toPath: key)
+    try FileManager.default.removeItem(atPath: self.node.directory)
+    let said = try await self.restore(
+      ["--backup", "\(self.directory)/backup", "--root-key", key, "--except", "/zoe", "--except", "/ann@pc"])
+    #expect(said.contains("links for outsiders have ended") && said.contains("members of shared folders"), "\(said)")
+    node = try await self.node.start()
+    try await Shell(directory: self.directory, profile: "\(self.node.directory)/profile").succeed(
+      """
+      [[ $(btrpc share links) != */of-ann* ]]
+      btrpc --profile ann share link /of-ann --url https://localhost
+      btrpc share links | grep /of-ann
+      btrpc tasks --wait
+      for name in ann@pc owner@pc zoe zoe@pc; do
+        btrpc stat /of-$name >attributes
+        (! grep -E '^readcap:|epoch 1$' attributes)
+        test "$(btrpc cat /of-$name)" = text
+      done
+      btrpc stat /of-ann | grep '^readcap: */ann$'
+      """)
+    try await node.stop()
+  }
+
   // MARK: Programs
 
   private var environment: [String: String] { ["BLOCKTREE_PROFILE": "\(self.node.directory)/profile"] }

@@ -16,7 +16,7 @@ extension KeyRotation {
     _ = try? await self.core.resolvedPath(
       of: task.path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true)
     if let holder = task.revokedPrincipal {
-      let present = try await self.credentialFile(at: holder.principal)?.claims.agreementKey
+      let present = try await self.validCredentialFile(at: holder.principal)?.claims.agreementKey
       if let present, holder.keyID.map({ $0 == Digest32(sha256: present.x963Representation) }) ?? true {
         // The credential still exists: it is about to be removed, or the removal has failed.
         guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }

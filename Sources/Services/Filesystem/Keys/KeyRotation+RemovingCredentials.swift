@@ -49,7 +49,7 @@ extension KeyRotation {
     task.stop()
     do throws(FilesystemError) { try await remove() } catch {
       // If it is unknown whether the file was removed, the task finds out.
-      if error.provesNothingChanged, let present = try? await self.credentialFile(at: principal),
+      if error.provesNothingChanged, let present = try? await self.validCredentialFile(at: principal),
         file == nil || present.claims.agreementKey == file?.claims.agreementKey
       {
         try? await self.tasks.cancel(task)
@@ -92,6 +92,13 @@ extension KeyRotation {
     if let entry = self.core.member?.credentials.entry(path) { return entry.credential }
     guard let place = try await self.resolvedCredentialPath(path) else { return nil }
     return try await self.credentialFile(at: place)
+  }
+
+  /// The credential file at a path, unless it is locked out. The keys of such a credential must be replaced even if its
+  /// file stays.
+  func validCredentialFile(at path: TreePath) async throws(FilesystemError) -> CredentialFile? {
+    if self.core.member?.credentials.isLockedOut(path) ?? false { return nil }
+    return try await self.credentialFile(at: path)
   }
 
   /// Resolves the path of a credential; nil when its directory does not exist or only other processes can read it.

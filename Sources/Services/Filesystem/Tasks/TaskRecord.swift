@@ -20,7 +20,7 @@ package struct TaskRecord: Hashable, Sendable {
   package let path: TreePath
   package let file: FileID
   /// For `rekey` after a credential was removed or replaced: its principal. The readcaps for the former key are removed
-  /// before the keys of the files are replaced. The task does nothing as long as the former credential still exists.
+  /// before the keys of the files are replaced. The task does nothing as long as the former credential is valid.
   let revokedPrincipal: RevokedPrincipal?
   /// For `drain`: the generation to take the directory back from. If another generation serves the directory now, the
   /// drain is complete. Nil in records of earlier releases.

@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 internal import BlocktreeSchema
+internal import Filesystem
 internal import FoundationEssentials
 private import Glibc
 internal import Inodes
@@ -282,6 +283,7 @@ package struct ClusterRestoration: Sendable {
       }
       try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)
+      try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())
       try await store.close()
       return (warrant, principals)
     } catch {

@@ -37,7 +37,7 @@ package struct StoredTasks: Sendable {
 
   /// Marks the id of a link for outsiders. Links are set like tasks, so that every member can send them to the leader.
   package static let webLinkPrefix: String = "web-link."
-  private static let taskFactPrefix = "task."
+  package static let taskFactPrefix = "task."
   /// The most bytes of a stored task. Even the largest task, which contains two paths, needs less.
   private static let taskByteCountMax = 16 << 10
 }

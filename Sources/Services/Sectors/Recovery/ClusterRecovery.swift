@@ -81,9 +81,6 @@ package struct ClusterRecovery: Sendable {
     return applied < term ? applied : term - min(term, 1 << 32)
   }
 
-  /// The most facts in one log entry.
-  private static let factsPerEntry = 64
-
   private static func restoreFormerCredentials(
     _ former: FormerCredentials, in store: SectorStore, term: UInt64
   ) async throws(StoreError) {
@@ -93,11 +90,7 @@ package struct ClusterRecovery: Sendable {
     var all = present.formerCredentials.all
     all.merge(former)
     let facts = all.all.map(CredentialRemovals.fact) + all.minimumNewSerials.map(CredentialRemovals.fact)
-    for start in stride(from: 0, to: facts.count, by: self.factsPerEntry) {
-      var change = Change(term: term)
-      change.facts = Array(facts[start..<min(start + self.factsPerEntry, facts.count)])
-      _ = try await store.commit(change)
-    }
+    try await UnservedStore.write(facts, to: store, term: term)
   }
 }
 

@@ -66,6 +66,18 @@ package enum UnservedStore {
     return true
   }
 
+  /// The most facts in one log entry.
+  private static let factsPerEntry: Int = 64
+
+  /// Writes facts in as many log entries as needed. The caller must make a checkpoint afterwards.
+  package static func write(_ facts: [Change.Fact], to store: SectorStore, term: UInt64) async throws(StoreError) {
+    for start in stride(from: 0, to: facts.count, by: self.factsPerEntry) {
+      var change = Change(term: term)
+      change.facts = Array(facts[start..<min(start + self.factsPerEntry, facts.count)])
+      _ = try await store.commit(change)
+    }
+  }
+
   /// The credentials that a store's cluster uses to check its callers. Blocks. Ignores records that cannot be parsed.
   package static func credentials(of store: SectorStore) throws(StoreError) -> CredentialIndex {
     let index = CredentialIndex(home: try ClusterHome(of: store)?.directory ?? .rootDirectory)

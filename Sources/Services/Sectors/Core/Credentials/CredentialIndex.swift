@@ -79,6 +79,10 @@ package final class CredentialIndex: Sendable {
       return entry
     }
 
+    func lockedOutEntry(_ path: TreePath) -> Entry? {
+      self.entry(path) == nil ? self.copies[path] ?? self.byPath[path] : nil
+    }
+
     /// Applies a change that affects one path, and updates `processes` and `sectorHostCounts`.
     mutating func changeAndReindex(_ path: TreePath, _ body: (inout State) -> Void) {
       let old = self.entry(path)
@@ -117,6 +121,16 @@ package final class CredentialIndex: Sendable {
     }
     return entries.sorted { $0.path < $1.path }
   }
+
+  /// The entries whose files exist although they are not valid, as after a restore. Sorted by path.
+  package var lockedOut: [Entry] {
+    self.state.withLock { state in
+      Set(state.byPath.keys).union(state.copies.keys).sorted().compactMap { state.lockedOutEntry($0) }
+    }
+  }
+
+  /// Whether a path has one of the entries in ``lockedOut``.
+  package func isLockedOut(_ path: TreePath) -> Bool { self.state.withLock { $0.lockedOutEntry(path) != nil } }
 
   /// The credential in a file that is stored here, even if it is a former one.
   func credential(in file: FileID) -> CredentialFile? {
