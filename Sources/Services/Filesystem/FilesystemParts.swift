@@ -28,7 +28,10 @@ package struct FilesystemParts: Sendable {
   var leases: LeasedReads { LeasedReads(core: self.core) }
   package var discovery: DiscoveryPermissions { DiscoveryPermissions(core: self.core) }
   package var collector: PendingCollector { PendingCollector(core: self.core) }
-  var handles: FileHandles { FileHandles(core: self.core, keys: self.keys, collector: self.collector) }
+  var hardLinks: HardLinkKeys { HardLinkKeys(core: self.core, keys: self.keys, hints: self.state.nameHints) }
+  var handles: FileHandles {
+    FileHandles(core: self.core, keys: self.keys, hardLinks: self.hardLinks, collector: self.collector)
+  }
   package var uploads: Uploads { Uploads(core: self.core, trash: self.trash) }
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
   package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, versions: self.versions) }
@@ -95,6 +98,7 @@ final class FeatureState: FilesystemHooks {
   fileprivate let drains: SequentialDrains = SequentialDrains()
   fileprivate let trash: TrashKeeper.State = TrashKeeper.State()
   fileprivate let recentRenames: RecentRenames = RecentRenames()
+  fileprivate let nameHints: HardLinkKeys.NameHints = HardLinkKeys.NameHints()
   fileprivate let contentBytesSent: Atomic<UInt64> = Atomic(0)
 
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity, in core: Filesystem)

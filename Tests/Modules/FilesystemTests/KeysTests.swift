@@ -800,6 +800,48 @@ struct KeyMeetingTests {
     }
   }
 
+  @Test("After a directory has left a shared one, writes through hard links elsewhere use keys that stay secret")
+  func linksOfMovedDirectory() async throws {
+    try await withBob { _, filesystem, holder in
+      var holder = holder
+      let (uses, owner) = (["path", "open", "attribute"], filesystem.asOwner)
+      for directory in ["/a", "/b", "/c"] { try await filesystem.makeDirectory(directory) }
+      try await filesystem.grantKey("/b")
+      for use in uses {
+        for directory in ["/b/\(use)", "/b/\(use)/in"] { try await filesystem.makeDirectory(directory) }
+        try await filesystem.put("/b/\(use)/in/f", [1])
+        _ = try await filesystem.makeLink(path("/b/\(use)/in/f"), as: path("/a/\(use)"), owner)
+        _ = try await filesystem.write([2], to: path("/a/\(use)"), at: 0, owner)
+        #expect(try await filesystem.record("/a/\(use)").content.part.keyEpoch == 2)
+        // The name that the write has cached becomes stale.
+        try await filesystem.move("/b/\(use)/in", to: "/b/\(use)/deep")
+      }
+      holder.takeReadcap(of: try await filesystem.record("/b"))
+      _ = try await holder.explore(try await filesystem.id("/b"), in: filesystem.group)
+      let process = OpenFilesTests.Process(filesystem)
+      let open = try await process.open("/a/open")
+      for use in uses {
+        try await filesystem.move("/b/\(use)", to: "/c/\(use)")
+        let link = path("/a/\(use)")
+        for _ in 0..<2 {
+          switch use {
+          case "path": _ = try await filesystem.write([3], to: link, at: 0, owner)
+          case "open": _ = try await process.files.write([3], to: open, at: 0, owner)
+          default: _ = try await filesystem.changeExtendedAttribute("user.a", of: link, follow: true, .set([3]), owner)
+          }
+        }
+        // Bob looks for new keys in the directories that he knew.
+        for directory in ["/c/\(use)", "/c/\(use)/deep"] {
+          _ = try await holder.explore(try await filesystem.id(directory), in: filesystem.group)
+        }
+        let key = try #require(try await filesystem.locateInode(filesystem.id("/a/\(use)"))?.state.key)
+        #expect(key.epoch == 3 && !holder.keys.contains(key), "\(use)")
+        #expect(try await filesystem.get("/c/\(use)/deep/f") == [use == "attribute" ? 2 : 3])
+      }
+      await process.end()
+    }
+  }
+
   @Test("Without shared keys, a file gets a new key only if it ends up in an isolated directory")
   func lostNamesWithoutSharing() async throws {
     try await withBob { _, filesystem, _ in

@@ -33,6 +33,7 @@ extension AttributeOperations {
           path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
+      if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
       return try await self.attemptExtendedAttributeChange(change, of: name, in: known.record, inode, request)?
         .seen(by: request.caller, place.access)
     }

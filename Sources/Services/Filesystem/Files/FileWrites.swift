@@ -65,6 +65,7 @@ package struct FileWrites: Sendable {
       guard file == nil || file == state.fileID else {
         throw .fileChanged
       }
+      if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
       return try await self.changeContent(state, change, place.access, request) { record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }?.seen(by: request.caller, place.access)

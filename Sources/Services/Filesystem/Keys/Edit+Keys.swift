@@ -6,7 +6,7 @@ internal import Trust
 
 extension Edit {
   /// The most parent directories of an inode whose key can be replaced. An inode with more keeps its key.
-  private static let parentsMaxForKeyRotation = 32
+  static let parentsMaxForKeyRotation = 32
 
   /// Gives an inode a new key, in its record and its readcaps. Does not change directory entries; see
   /// `updateKeyInEntries`.

@@ -11,6 +11,7 @@ internal import Trust
 struct FileHandles: Sendable {
   let core: Filesystem
   let keys: KeyRotation
+  let hardLinks: HardLinkKeys
   let collector: PendingCollector
 
   /// Finds an existing file, and the caller's permissions for it.
@@ -170,14 +171,17 @@ struct FileHandles: Sendable {
         // A file without a name never gets another key.
         guard let found = try await self.findByName(file) else { return self.core.inodes.cachedState(file.inode) }
         file.inode = found.inode
-        guard let compromised = found.compromised else { return self.core.inodes.cachedState(found.inode) }
+        guard let compromised = found.compromised else {
+          if let links = found.links, try await self.hardLinks.rotateCompromisedKeys(of: links) { continue }
+          return self.core.inodes.cachedState(found.inode)
+        }
         guard try await self.keys.rotateKeyUnlessConflicting(compromised) else { return nil }
       }
       return nil
     }
   }
 
-  private typealias Found = (inode: InodeState, compromised: CompromisedEntry?)
+  private typealias Found = (inode: InodeState, compromised: CompromisedEntry?, links: LinksPart?)
 
   /// Finds an open file through one of its names, with the first entry on the way whose key is compromised; nil when
   /// the file has no name at or below the home.
@@ -221,7 +225,8 @@ struct FileHandles: Sendable {
       }
       inode = try await self.core.state(of: entry)
     }
-    return inode.fileID == file ? (inode, compromised) : nil
+    guard inode.fileID == file else { return nil }
+    return (inode, compromised, try await self.core.newestRecord(file)?.links.part)
   }
 
   /// The path of a file through one of its names; nil when it has none at or below the home.
