@@ -50,6 +50,18 @@ struct ChangedElsewhereTests {
     }
   }
 
+  @Test("A reader with O_APPEND bypasses all caches, so it gets no padding after a truncation")
+  func uncachedReader() async throws {
+    try await Mounted.run { mount in
+      let file = try await mount.open(try await Self.makeFile(in: mount), O_RDONLY | O_APPEND)
+      #expect(file.options == .direct)
+      for size in [10, 4, 20] as [UInt64] {
+        try await Self.resize(in: mount, to: size)
+        #expect(try await mount.read(file).count == Int(size))
+      }
+    }
+  }
+
   @Test("A lock does not rely on a drop of pages that may be incomplete")
   func incompleteDrop() async throws {
     try await Mounted.run { mount in
