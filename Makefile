@@ -128,7 +128,7 @@ test-library: ## Has another package use our libraries, by git, and call a proce
 bench: bench-everyday bench-calls ## Measures everyday work, then single calls.
 
 .PHONY: bench-everyday
-bench-everyday: ## Builds for release, and measures everyday work beside Garage, sshfs and FORMER='NAME=DIR ...'.
+bench-everyday: ## Builds for release, and measures everyday work and home lines beside Garage, sshfs and FORMER='NAME=DIR ...'.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(EVERYDAY_BENCH_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program openssh-server sshd

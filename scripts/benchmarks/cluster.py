@@ -19,17 +19,17 @@ class Member:
         self.log: Path = top / f"node{number}.log"
         self.listen: str = f"{network.listen}:{7000 + number}"
         self.address: str = f"{network.dial}:{7000 + number}"
-        self._btnode: Path = btnode
+        self._btnode: list[Argument] = [*network.enter, btnode]
         self._process: subprocess.Popen[bytes] | None = None
 
     def btnode(self, command: str, *options: Argument) -> str:
-        return run(self._btnode, command, "--dir", self.folder, *options)
+        return run(*self._btnode, command, "--dir", self.folder, *options)
 
     def start(self) -> None:
         """Starts the process, without scrubs: their reads would count as those of a job."""
         with self.log.open("wb") as log:
             self._process = subprocess.Popen(
-                [self._btnode, "run", "--dir", self.folder],
+                [*self._btnode, "run", "--dir", self.folder],
                 stdout=log,
                 stderr=log,
                 env={**os.environ, "BLOCKTREE_SCRUB_RATE_BYTES": "0"},
@@ -76,7 +76,8 @@ class Cluster:
         self.top: Path = top
         self.members: list[Member] = []
         self.profile: Path = top / "node1/profile"
-        self.command: list[Argument] = [programs.resolve() / "btrpc", "--profile", self.profile]
+        self._btrpc: Path = programs.resolve() / "btrpc"
+        self.command: list[Argument] = self.command_at(network)
         self._btnode: Path = programs.resolve() / "btnode"
         self._network: Network = network
 
@@ -87,6 +88,9 @@ class Cluster:
         for member in self.members:
             member.kill()
 
+    def command_at(self, network: Network) -> list[Argument]:
+        return [*network.enter, self._btrpc, "--profile", self.profile]
+
     def btrpc(self, *arguments: Argument, discard: bool = False) -> str:
         return run(*self.command, *arguments, discard=discard)
 
@@ -96,9 +100,9 @@ class Cluster:
     def leader(self) -> Member:
         return {member.name: member for member in self.members}[self.status()["leader"]]
 
-    def add(self) -> Member:
+    def add(self, network: Network | None = None) -> Member:
         """Prepares another member, but does not start it."""
-        member = Member(self._btnode, self.top, len(self.members) + 1, self._network)
+        member = Member(self._btnode, self.top, len(self.members) + 1, network or self._network)
         addresses = ["--listen", member.listen, "--advertise", member.address]
         if self.members:
             request, credential = self.top / "request", self.top / "credential"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 from . import jobs
@@ -13,8 +14,9 @@ from .cluster import Cluster
 from .costs import Costs
 from .files import make_large
 from .garage import garage
+from .homes import Homes
 from .network import LOOPBACK, Network, delayed
-from .report import Report
+from .report import Column, Report
 from .sshfs import sshfs
 from .systems import System, blocktree
 from .workspace import common_options, home, isolate, positive, scratch
@@ -37,6 +39,10 @@ JOBS: list[str] = ["trees", "large", "tar"]
 COSTS: dict[str, Callable[[Costs], None]] = {
     part.__name__: part for part in (Costs.entries, Costs.syncs, Costs.turns, Costs.wait, Costs.memory)
 }
+HOMES: dict[str, Callable[[Homes], None]] = {
+    part.__name__: part
+    for part in (Homes.thin, Homes.medium, Homes.lagging, Homes.beside, Homes.resume, Homes.loopback, Homes.failover)
+}
 
 
 def release(text: str) -> tuple[str, Path]:
@@ -45,12 +51,12 @@ def release(text: str) -> tuple[str, Path]:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = common_options(__doc__, ["local", "delayed", *COSTS])
+    parser = common_options(__doc__, ["local", "delayed", *COSTS, "homes", *HOMES])
     add = parser.add_argument
     add("--jobs", nargs="+", choices=JOBS, default=JOBS, help="the jobs of the parts 'local' and 'delayed'")
     add("--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases")
     add("--peers", nargs="*", choices=list(PEERS), default=list(PEERS), help="the other systems")
-    add("--rounds", type=positive, default=3, help="how often the jobs run")
+    add("--rounds", type=positive, default=3, help="how often the jobs and the home lines run")
     add("--files", type=positive, default=3000, help="files of 4 KiB in a tree")
     add("--mib", type=positive, default=256, help="the size of a large file; a quarter of it with delay")
     add("--seconds", type=positive, default=3, help="how long tar is fed, and writers compete")
@@ -95,6 +101,17 @@ def count_costs(options: argparse.Namespace, work: Path, report: Report) -> None
                         measure(Costs(cluster, column, options.files, large, options.seconds))
 
 
+def measure_homes(options: argparse.Namespace, work: Path, report: Report) -> None:
+    releases: list[tuple[str, Path]] = [("Blocktree", options.programs), *options.former]
+    parts: list[str] = [part for part in HOMES if {part, "homes"} & set(options.only)]
+    for _ in range(options.rounds):
+        for part, (name, programs) in product(parts, releases):
+            column: Column = report.column("home lines", name)
+            with column.attempt(part), scratch(work) as top:
+                HOMES[part](Homes(programs, top, column))
+        releases.reverse()
+
+
 def main() -> None:
     options = parse_options()
     isolate()
@@ -107,6 +124,7 @@ def main() -> None:
                 compare(options, work, network, table, report)
         if COSTS.keys() & options.only:
             count_costs(options, work, report)
+        measure_homes(options, work, report)
 
 
 if __name__ == "__main__":

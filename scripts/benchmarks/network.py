@@ -1,22 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """The links between the programs, within the benchmark's own network namespace."""
 
-import fcntl
-import multiprocessing
-import os
-import select
-import struct
-import time
-from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from .links import Line, Port, connected, tun_device
 from .programs import run
 
-TUNSETIFF: int = 0x400454CA
-IFF_TUN_NO_PI: int = 0x1001
 # Nearly that of the loopback interface. Small packets would make the delaying process the bottleneck.
 MTU: int = 65000
 
@@ -27,6 +19,8 @@ class Network:
 
     listen: str
     dial: str
+    # Runs the command that follows it in this network.
+    enter: tuple[str, ...] = ()
 
 
 LOOPBACK: Network = Network("127.0.0.1", "127.0.0.1")
@@ -39,31 +33,10 @@ def loopback_bytes() -> int:
 
 @contextmanager
 def delayed(milliseconds: int) -> Iterator[Network]:
-    """A network that delays each packet. It uses a TUN device, because many kernels lack netem."""
+    """A network that delays each packet."""
     network = Network("192.0.2.1", "192.0.2.2")
-    with open("/dev/net/tun", "r+b", buffering=0) as device:
-        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN_NO_PI))
+    with tun_device("delay") as device:
         run("ip", "address", "add", network.listen, "peer", network.dial, "dev", "delay")
         run("ip", "link", "set", "delay", "mtu", str(MTU), "txqueuelen", "10000", "up")
-        mirror = multiprocessing.get_context("fork").Process(
-            target=_mirror, args=(device.fileno(), milliseconds / 1000)
-        )
-        mirror.start()
-        try:
+        with connected({network.dial: Port(device, Line(delay_ms=milliseconds / 2), mirrors=True)}):
             yield network
-        finally:
-            mirror.kill()
-            mirror.join()
-
-
-def _mirror(device: int, delay: float) -> None:
-    """Returns each IPv4 packet late, with source and destination swapped. The checksums stay valid."""
-    queue: deque[tuple[float, bytes]] = deque()
-    while True:
-        if select.select([device], [], [], max(0, queue[0][0] - time.monotonic()) if queue else None)[0]:
-            packet = os.read(device, MTU)
-            if packet[0] >> 4 == 4:
-                queue.append((time.monotonic() + delay, packet))
-        while queue and queue[0][0] <= time.monotonic():
-            due = memoryview(queue.popleft()[1])
-            os.writev(device, [due[:12], due[16:20], due[12:16], due[20:]])

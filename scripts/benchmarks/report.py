@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Prints figures as they come, and their medians as Markdown at the end."""
 
+import math
 import statistics
 import sys
 import time
@@ -8,8 +9,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+# The time of a job that failed or was stopped. In a median, it counts as the longest.
+UNFINISHED: float = math.inf
+
 
 def number(value: float) -> str:
+    if value == UNFINISHED:
+        return "unfinished"
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
@@ -30,7 +36,7 @@ class Column:
 
     def add(self, row: str, value: float) -> None:
         self.rows.setdefault(row, []).append(value)
-        self._announce(f"{row}: {number(value)}")
+        self.announce(f"{row}: {number(value)}")
 
     @contextmanager
     def attempt(self, part: str) -> Iterator[None]:
@@ -39,9 +45,9 @@ class Column:
             yield
         except Exception as error:
             self.failures.append(f"{part}: {' '.join(str(error).split()) or repr(error)}")
-            self._announce(f"FAILED: {self.failures[-1]}")
+            self.announce(f"FAILED: {self.failures[-1]}")
 
-    def _announce(self, text: str) -> None:
+    def announce(self, text: str) -> None:
         print(f"{time.strftime('%X')} {self.title}: {text}", file=sys.stderr, flush=True)
 
 
