@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeClient
+import BlocktreeSchema
+
 // Random faults seldom replace a leader in the middle of a change. These faults always do.
 extension FailoverWork {
   /// The share of worlds that have each change of the leader.
@@ -35,6 +38,7 @@ extension FailoverWork {
         try await group.next()
         for link in links { link.setCut(true) }
         await WorldTime.pass(self.random.duration(500...1200))
+        await self.waitForSuccessor(of: leader)
         for link in links { link.setCut(false) }
         try await group.waitForAll()
       }
@@ -74,12 +78,23 @@ extension FailoverWork {
           group.addTask { try await self.makeDirectoryOnce(self.newPath(in: directory)) }
         }
         await WorldTime.pass(self.random.duration(700...1000))
+        await self.waitForSuccessor(of: leader)
         for link in links { link.setCut(false) }
         try await group.waitForAll()
       }
       disk.setDelays(delay, sync: delay)
       defer { disk.setDelays(.zero, sync: Disk.normalSyncDelay) }
       try await self.writeAndRead(fileCount: 6, at: leader)
+    }
+  }
+
+  /// Elections take seconds after a link was slow. Gives up if none succeeds: a member may be replacing its store.
+  private func waitForSuccessor(of leader: Int) async {
+    let deadline: WorldTime = WorldTime.now + .seconds(20)
+    while WorldTime.now < deadline {
+      let path: String = (try? await self.owner.client.cluster.status().leader.process) ?? ""
+      if !path.isEmpty, path != "/\(SimulatedCluster.name(leader))" { return }
+      await WorldTime.pass(.milliseconds(200))
     }
   }
 
