@@ -3,10 +3,7 @@
 extension FaultInjector {
   /// Cuts all people off from all members. Random faults are too short to end the lease of an open file.
   func cutOffPeople(for length: Duration) async {
-    let people = SimulatedCluster.directorAddress
-    let links = (0..<SimulatedCluster.memberCount).flatMap(SimulatedCluster.addresses(of:)).flatMap { address in
-      [NetworkLink(from: people, to: address), NetworkLink(from: address, to: people)]
-    }
+    let links: [NetworkLink] = NetworkLink.leavingPeople.flatMap { [$0, $0.reversed] }
     let isSilent = self.random.chance(70)
     await self.inject("cut all people off\(isSilent ? "" : ", and reset their connections")", for: length) {
       for link in links { link.setCut(true) }

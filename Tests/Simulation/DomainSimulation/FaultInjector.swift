@@ -5,7 +5,7 @@
 struct FaultInjector: Sendable {
   private enum Fault: CaseIterable {
     case kill, killAll, stop, powerLoss, pause, move, newMember
-    case cutOff, cutLink, slowLink, resets, lostAnswers
+    case cutOff, cutLink, slowLink, thinUplink, resets, lostAnswers
     case clock, disk
   }
 
@@ -78,6 +78,13 @@ struct FaultInjector: Sendable {
       await self.inject("slow down \(route) by \(delay)", for: length) {
         for link in route.links { link.setDelay(delay) }
         return { for link in route.links { link.setDelay(NetworkLink.normalDelay) } }
+      }
+    case .thinUplink:
+      let uplink: Uplink = self.random.element(of: Uplink.members + [.people])
+      let line: Uplink.Line = self.random.element(of: Uplink.Line.homes)
+      await self.inject("limit the uplink of \(uplink.address) to \(line)", for: length) {
+        uplink.limit(to: line)
+        return { uplink.limit(to: nil) }
       }
     case .resets:
       for _ in 0..<self.random.number(1...10) {

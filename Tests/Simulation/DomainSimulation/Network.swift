@@ -15,6 +15,10 @@ struct NetworkLink: Hashable, Sendable, CustomStringConvertible {
     return SimulatedCluster.addresses(of: member).flatMap { from in others.map { NetworkLink(from: from, to: $0) } }
   }
 
+  /// All links from the machine of all people to the members.
+  static let leavingPeople: [NetworkLink] = (0..<SimulatedCluster.memberCount).flatMap(SimulatedCluster.addresses(of:))
+    .map { NetworkLink(from: SimulatedCluster.directorAddress, to: $0) }
+
   var reversed: NetworkLink { NetworkLink(from: self.to, to: self.from) }
   var description: String { "\(self.from) → \(self.to)" }
 

@@ -6,9 +6,12 @@ import SectorStore
 struct ProcessLimits: Sendable {
   /// A checkpoint begins after so many entries. The log keeps up to about twice as many for other members.
   private let checkpointEntryCount: Int
+  private let hasSmallPieces: Bool
 
   /// The limits of the processes that start before the seed is known.
-  static let initial = ProcessLimits(checkpointEntryCount: 150)
+  static let initial = ProcessLimits(checkpointEntryCount: 150, hasSmallPieces: true)
+  /// With these limits, the processes alone decide how much of an upload is in flight.
+  static let withUsualPieces: ProcessLimits = ProcessLimits(checkpointEntryCount: 1_000, hasSmallPieces: false)
   /// At format level 2, a directory with more names becomes a large one.
   static let smallDirectoryNameCountMax = 24
   static let uploadPieceBytes: Int = 32 << 10
@@ -20,7 +23,7 @@ struct ProcessLimits: Sendable {
 
   /// Limits that the seed chooses.
   static func random() -> ProcessLimits {
-    ProcessLimits(checkpointEntryCount: WorldRandom().element(of: [40, 80, 150, 1_000]))
+    ProcessLimits(checkpointEntryCount: WorldRandom().element(of: [40, 80, 150, 1_000]), hasSmallPieces: true)
   }
 
   var retainedEntryCount: Int { self.checkpointEntryCount / 2 }
@@ -31,6 +34,6 @@ struct ProcessLimits: Sendable {
       (.retainedEntries, self.retainedEntryCount), (.smallDirectoryNames, Self.smallDirectoryNameCountMax),
       (.convertedBytesPerCommit, Self.convertedBytesPerCommit), (.uploadPieceBytes, Self.uploadPieceBytes),
     ]
-    return limits.map { "\($0.rawValue)=\($1)" }
+    return limits.filter { self.hasSmallPieces || $0.0 != .uploadPieceBytes }.map { "\($0.rawValue)=\($1)" }
   }
 }

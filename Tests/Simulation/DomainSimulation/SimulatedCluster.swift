@@ -131,8 +131,14 @@ final class SimulatedCluster: Sendable {
     return try text(of: "\(name).out").hasPrefix("ready")
   }
 
-  private func start(_ member: Int) async throws {
-    try self.launch(member, with: .initial)
+  /// Kills all members, and starts them with other limits. No supervisor may be running.
+  func restart(with limits: ProcessLimits) async throws {
+    for member in 0..<Self.memberCount { self.process(member).kill() }
+    for member in 0..<Self.memberCount { try await self.start(member, with: limits) }
+  }
+
+  private func start(_ member: Int, with limits: ProcessLimits = .initial) async throws {
+    try self.launch(member, with: limits)
     while try !self.isReady(member) { try await Task.sleep(for: .milliseconds(5)) }
   }
 

@@ -74,6 +74,7 @@ package struct SimulatedWorld: Sendable {
         _ = try await self.people[0].client.cluster.raiseFormatLevel()
       }
     }
+    if self.plan.hasFaults { try await self.checkUploads(seed: seed, supervisor) }
     // Such changes cost time, so few worlds have one. The seed alone selects it: the first six seeds have all kinds,
     // with any build.
     switch seed % 25 {
@@ -103,6 +104,20 @@ package struct SimulatedWorld: Sendable {
     result.hasLostPowerInCatchUp = supervisor.hasLostPowerInCatchUp && counts.differences > 0
     result.hasEqualStores = hasEqualStores
     return result
+  }
+
+  /// Runs the checks that count bytes, before other work and repairs add theirs. Only some worlds have one.
+  private func checkUploads(seed: UInt64, _ supervisor: Supervisor) async throws {
+    let recovery: RecoveryCheck = RecoveryCheck(owner: self.people[0], transcript: self.transcript)
+    switch seed % 5 {
+    case 0:
+      let line: Uplink.Line = Uplink.Line.homes[Int((seed - 1) / 5) % Uplink.Line.homes.count]
+      try await ThinUplinkCheck(cluster: self.cluster, recovery: recovery).run(behind: line)
+    case 2: try await ResumptionCheck(injector: FaultInjector(self.cluster, supervisor, recovery)).run()
+    default: return
+    }
+    // These faults must not explain errors of the following work.
+    await WorldTime.pass(Transcript.recoveryTime)
   }
 
   /// - Parameters:

@@ -38,7 +38,7 @@ final class Transcript: Sendable {
 
   /// How long after a fault its consequences can last: connections time out, and processes start again. This
   /// includes the five seconds for which a change can wait for the lease of a mount that the fault has cut off.
-  private static let recoveryTime = Duration.seconds(10)
+  static let recoveryTime = Duration.seconds(10)
 
   private let state = Mutex(State())
 

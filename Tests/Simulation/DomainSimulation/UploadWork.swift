@@ -32,7 +32,7 @@ struct UploadWork: Sendable {
     let bytes: [UInt8] = (1...self.random.number(9...14)).reduce(into: []) { bytes, number in
       bytes += String(repeating: "\(number % 10)", count: ProcessLimits.uploadPieceBytes + 1).utf8
     }
-    // With a pause, faults often meet an unfinished upload. The client cannot send such a stream again.
+    // With a pause, faults often meet an unfinished upload. The client must resume such a stream from its buffer.
     let pause: Duration? = self.random.chance(50) ? self.random.duration(0...2_500) : nil
     let isStored = try await self.transcript.attempt("upload \(bytes.count) bytes to \(path)", on: path, by: person) {
       if let pause {

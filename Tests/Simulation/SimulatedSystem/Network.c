@@ -126,34 +126,42 @@ void arrive(struct object *object) {
   if (has_changed) object_changed(object);
 }
 
-/// Plans the arrival of everything that was written to a socket, and of the end of its stream.
-static void send_segment(struct object *to, uint8_t flags, int64_t delay, uint64_t size) {
+/// Plans the arrival of everything that has departed for a socket, and of the end of its stream.
+static void send_segment(struct object *to, uint8_t flags, int64_t delay) {
   struct stream *in = &to->in;
   struct link *link = to->incoming;
   int64_t time = WORLD->now + delay;
-  if (link) {
-    time += time_on(link);
-    if (link->bandwidth) {
-      if (link->busy_until < WORLD->now) link->busy_until = WORLD->now;
-      link->busy_until += (int64_t)((unsigned __int128)size * SECOND / link->bandwidth);
-      time += link->busy_until - WORLD->now;
-    }
-  }
+  if (link) time += backlog_of(in->uplink) + time_on(link);
   if (time < in->latest) time = in->latest;
   in->latest = time;
   if (in->count == SEGMENTS_MAX) {
     struct segment *last = &in->segments[(in->first + in->count - 1) % SEGMENTS_MAX];
-    last->end = in->written;
+    last->end = in->departed;
     last->time = time;
     last->flags |= flags;
   } else {
-    in->segments[(in->first + in->count++) % SEGMENTS_MAX] = (struct segment){time, in->written, flags};
+    in->segments[(in->first + in->count++) % SEGMENTS_MAX] = (struct segment){time, in->departed, flags};
   }
   if (!link) arrive(to);
   else if (!in->arrival.place && !in->is_stalled) plan(&in->arrival, in->segments[in->first].time);
 }
 
-void send_flags(struct object *to, uint8_t flags, int64_t delay) { send_segment(to, flags, delay, 0); }
+/// Passes written bytes to the sender's uplink: one packet, and more while the queue has room.
+static void depart(struct object *to) {
+  struct stream *in = &to->in;
+  while (true) {
+    in->departed += enqueue_packet(in->uplink, in->written - in->departed);
+    if (in->departed == in->written) return send_segment(to, in->waiting_flags, 0);
+    send_segment(to, 0, 0);
+    int64_t excess = backlog_of(in->uplink) - in->uplink->queue;
+    if (excess > 0) return plan(&in->departure, WORLD->now + excess);
+  }
+}
+
+void send_flags(struct object *to, uint8_t flags, int64_t delay) {
+  if (to->in.departure.place) to->in.waiting_flags |= flags;
+  else send_segment(to, flags, delay);
+}
 
 long store_bytes(struct object *object, const struct iovec *parts, int count) {
   struct object *peer = object->peer;
@@ -198,7 +206,7 @@ long store_bytes(struct object *object, const struct iovec *parts, int count) {
   WORLD->bytes += size;
   record(size);
   LOG("sends %llu bytes, hash %016llx", (unsigned long long)size, (unsigned long long)WORLD->hash);
-  send_segment(peer, 0, 0, size);
+  if (!in->departure.place) depart(peer);
   if (object->outgoing && is_cut_off(object)) grow_impatient(object);
   return (long)size;
 }
@@ -235,7 +243,8 @@ void break_connection(struct object *object, int error) {
   // Bytes on their way are lost.
   object->in.is_finished = true;
   object->in.count = 0;
-  object->in.written = object->in.arrived;
+  object->in.written = object->in.departed = object->in.arrived;
+  cancel(&object->in.departure);
   cancel(&object->in.arrival);
   cancel(&object->patience);
   if (object->peer) object->peer->peer = NULL;
@@ -265,12 +274,21 @@ static struct object *listener_at(const struct address *address, uint16_t port) 
   return found;
 }
 
+/// Null if both sockets are on one machine.
+static struct uplink *uplink_between(const struct object *from, const struct object *to) {
+  const struct address *machine = &from->process->addresses[0];
+  return has_address(to->process, machine) ? NULL : uplink_at(machine);
+}
+
 void start_connecting(struct object *object) {
   object->state = CONNECTING;
   object->outgoing = link_between(&object->local, &object->remote);
   object->incoming = link_between(&object->remote, &object->local);
   object->connecting_since = WORLD->now;
-  plan(&object->patience, WORLD->now + time_on(object->outgoing) + time_on(object->incoming));
+  const struct object *listener = listener_at(&object->remote, object->remote_port);
+  int64_t queued = 0;
+  if (listener) queued = backlog_of(uplink_between(object, listener)) + backlog_of(uplink_between(listener, object));
+  plan(&object->patience, WORLD->now + queued + time_on(object->outgoing) + time_on(object->incoming));
 }
 
 static void repeat_connecting(struct object *object) {
@@ -294,6 +312,8 @@ static void finish_connecting(struct object *object) {
   accepted->remote_port = object->local_port;
   accepted->outgoing = object->incoming;
   accepted->incoming = object->outgoing;
+  accepted->in.uplink = uplink_between(object, accepted);
+  object->in.uplink = uplink_between(accepted, object);
   accepted->peer = object;
   object->peer = accepted;
   struct object **place = &listener->waiting;
@@ -345,6 +365,7 @@ void happen(struct event *event) {
       thread->outcome = TIMED_OUT;
       return make_runnable(thread);
     }
+    case DEPARTURE: return depart(OWNER(event, object, in.departure));
     case ARRIVAL: return arrive(OWNER(event, object, in.arrival));
     case PATIENCE: return lose_patience(OWNER(event, object, patience));
     case TIMER: {

@@ -47,6 +47,7 @@ struct object *new_object(enum kind kind) {
   memset(object, 0, sizeof *object);
   object->kind = kind;
   object->process = this_process;
+  object->in.departure.kind = DEPARTURE;
   object->in.arrival.kind = ARRIVAL;
   object->patience.kind = PATIENCE;
   object->timer.kind = TIMER;
@@ -75,6 +76,7 @@ void release(struct object *object) {
   forget_registrations(object);
   if (object->kind == TCP || object->kind == PAIR) close_socket(object);
   if (object->kind == EPOLL) close_epoll(object);
+  cancel(&object->in.departure);
   cancel(&object->in.arrival);
   cancel(&object->patience);
   cancel(&object->timer);

@@ -194,7 +194,7 @@ static struct link *link_named(const char *from, const char *to) {
 
 EXPORT struct simulated_link simulated_get_link(const char *from, const char *to) {
   const struct link *link = link_named(from, to);
-  return (struct simulated_link){link->delay, link->variance, link->bandwidth, link->is_cut};
+  return (struct simulated_link){link->delay, link->variance, link->is_cut};
 }
 
 EXPORT void simulated_set_link(const char *from, const char *to, struct simulated_link changed) {
@@ -202,7 +202,6 @@ EXPORT void simulated_set_link(const char *from, const char *to, struct simulate
   LOG("link from %s to %s: delay %lld, %s", from, to, (long long)changed.delay, changed.is_cut ? "cut" : "open");
   link->delay = changed.delay;
   link->variance = changed.variance;
-  link->bandwidth = changed.bandwidth;
   if (changed.is_cut) cut_link(link);
   else heal_link(link);
 }

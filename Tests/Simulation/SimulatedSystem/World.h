@@ -31,6 +31,7 @@ enum {
   REGISTRATIONS_MAX = 4096,
   EVENTS_MAX = THREADS_MAX + 3 * OBJECTS_MAX,
   LINKS_MAX = 1024,
+  UPLINKS_MAX = 256,
   ADDRESSES_MAX = 4,
   SEGMENTS_MAX = 32,
   BUCKETS = 512,
@@ -61,7 +62,7 @@ struct event {
   uint64_t order;
   /// The place in the world's heap, plus one; 0 if it is not planned.
   int32_t place;
-  enum { TIMEOUT, ARRIVAL, TIMER, PATIENCE } kind;
+  enum { TIMEOUT, DEPARTURE, ARRIVAL, TIMER, PATIENCE } kind;
 };
 
 enum outcome { WOKEN, TIMED_OUT, INTERRUPTED };
@@ -101,10 +102,15 @@ struct address {
 struct link {
   struct address from, to;
   int64_t delay, variance;
-  uint64_t bandwidth;
-  int64_t busy_until;
   bool is_cut;
   int64_t cut_since;
+};
+
+/// The line that all connections of a machine share. The machine is known by the first address of its processes.
+struct uplink {
+  struct address address;
+  uint64_t rate, sent;
+  int64_t queue, busy_until;
 };
 
 /// The disk of a machine, which is known by the first address of its processes.
@@ -176,7 +182,12 @@ enum { FINISHES = 1, RESETS = 2 };
 /// Bytes on their way to a socket, and those that wait in it.
 struct stream {
   /// Counts since the beginning. `origin` is the count at the start of the buffer.
-  uint64_t taken, arrived, written, origin;
+  uint64_t taken, arrived, departed, written, origin;
+  /// The sender's uplink; null within a machine.
+  struct uplink *uplink;
+  /// Planned while bytes wait for room in the uplink's queue. The end of the stream waits behind them.
+  struct event departure;
+  uint8_t waiting_flags;
   struct segment {
     int64_t time;
     uint64_t end;
@@ -273,6 +284,8 @@ struct world {
 
   int32_t link_count;
   struct link links[LINKS_MAX];
+  int32_t uplink_count;
+  struct uplink uplinks[UPLINKS_MAX];
   uint16_t next_port;
 
   struct object objects[OBJECTS_MAX];
@@ -416,6 +429,13 @@ struct iovec;
 /// Takes or stores bytes without waiting; -1 with `errno`, for example EAGAIN.
 long take_bytes(struct object *object, const struct iovec *parts, int count, bool is_peek);
 long store_bytes(struct object *object, const struct iovec *parts, int count);
+
+// Uplinks.c
+struct uplink *uplink_at(const struct address *address);
+/// How long a packet would wait in the queue.
+int64_t backlog_of(const struct uplink *uplink);
+/// Adds a packet with up to `size` bytes to the queue, and returns its size.
+uint64_t enqueue_packet(struct uplink *uplink, uint64_t size);
 
 // Sockets.c
 long receive(struct object *object, const struct iovec *parts, int count, int flags);

@@ -90,14 +90,23 @@ uint64_t simulated_random(void);
 struct simulated_link {
   /// Until bytes arrive, and how much longer that may take.
   int64_t delay, variance;
-  /// Bytes per second; 0 for no limit.
-  uint64_t bandwidth;
   /// While it is cut, bytes wait. Later they are sent again, or the connection has timed out.
   bool is_cut;
 };
 
 struct simulated_link simulated_get_link(const char *from, const char *to);
 void simulated_set_link(const char *from, const char *to, struct simulated_link link);
+
+/// Limits the uplink of a machine, which is known by the first address of its processes. All connections to other
+/// machines share it, and take turns when its queue is full. No packet is lost.
+///
+/// - Parameters:
+///   - rate: bytes per second; 0 for no limit.
+///   - queue: how long a packet waits in the full queue.
+void simulated_set_uplink(const char *address, uint64_t rate, int64_t queue);
+
+/// The bytes that a machine has sent to other machines, without the headers of TCP.
+uint64_t simulated_sent_bytes(const char *address);
 
 /// Resets one connection between two addresses, chosen at random, in the middle of its stream.
 ///
