@@ -126,6 +126,32 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .clientStreaming
             )
         }
+        /// Namespace for "Upload" metadata.
+        public enum Upload: Sendable {
+            /// Request type for "Upload".
+            public typealias Input = Blocktree_V1_UploadRequest
+            /// Response type for "Upload".
+            public typealias Output = Blocktree_V1_UploadResponse
+            /// Descriptor for "Upload".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Upload",
+                type: .bidirectionalStreaming
+            )
+        }
+        /// Namespace for "CancelUpload" metadata.
+        public enum CancelUpload: Sendable {
+            /// Request type for "CancelUpload".
+            public typealias Input = Blocktree_V1_CancelUploadRequest
+            /// Response type for "CancelUpload".
+            public typealias Output = Blocktree_V1_CancelUploadResponse
+            /// Descriptor for "CancelUpload".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "CancelUpload",
+                type: .unary
+            )
+        }
         /// Namespace for "Truncate" metadata.
         public enum Truncate: Sendable {
             /// Request type for "Truncate".
@@ -474,6 +500,8 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             MakeLink.descriptor,
             Read.descriptor,
             Write.descriptor,
+            Upload.descriptor,
+            CancelUpload.descriptor,
             Truncate.descriptor,
             Rename.descriptor,
             Remove.descriptor,
@@ -719,6 +747,52 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WriteResponse>
+
+        /// Handle the "Upload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > 
+        /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+        /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+        /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+        /// > 
+        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > 
+        /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_UploadRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_UploadResponse` messages.
+        func upload(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_UploadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_UploadResponse>
+
+        /// Handle the "CancelUpload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+        /// > gone, or that of another credential.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_CancelUploadRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_CancelUploadResponse` messages.
+        func cancelUpload(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelUploadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CancelUploadResponse>
 
         /// Handle the "Truncate" method.
         ///
@@ -1509,6 +1583,52 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>
 
+        /// Handle the "Upload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > 
+        /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+        /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+        /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+        /// > 
+        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > 
+        /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_UploadRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_UploadResponse` messages.
+        func upload(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_UploadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_UploadResponse>
+
+        /// Handle the "CancelUpload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+        /// > gone, or that of another credential.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_CancelUploadResponse` message.
+        func cancelUpload(
+            request: GRPCCore.ServerRequest<Blocktree_V1_CancelUploadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CancelUploadResponse>
+
         /// Handle the "Truncate" method.
         ///
         /// > Source IDL Documentation:
@@ -2297,6 +2417,53 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_WriteResponse
 
+        /// Handle the "Upload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > 
+        /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+        /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+        /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+        /// > 
+        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > 
+        /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Blocktree_V1_UploadRequest` messages.
+        ///   - response: A response stream of `Blocktree_V1_UploadResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func upload(
+            request: GRPCCore.RPCAsyncSequence<Blocktree_V1_UploadRequest, any Swift.Error>,
+            response: GRPCCore.RPCWriter<Blocktree_V1_UploadResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
+        /// Handle the "CancelUpload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+        /// > gone, or that of another credential.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_CancelUploadRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_CancelUploadResponse` to respond with.
+        func cancelUpload(
+            request: Blocktree_V1_CancelUploadRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_CancelUploadResponse
+
         /// Handle the "Truncate" method.
         ///
         /// > Source IDL Documentation:
@@ -2981,6 +3148,28 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Upload.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_UploadRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_UploadResponse>(),
+            handler: { request, context in
+                try await self.upload(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.CancelUpload.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CancelUploadRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CancelUploadResponse>(),
+            handler: { request, context in
+                try await self.cancelUpload(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.Truncate.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_TruncateRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TruncateResponse>(),
@@ -3360,6 +3549,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         return GRPCCore.StreamingServerResponse(single: response)
     }
 
+    public func cancelUpload(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelUploadRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CancelUploadResponse> {
+        let response = try await self.cancelUpload(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     public func truncate(
         request: GRPCCore.StreamingServerRequest<Blocktree_V1_TruncateRequest>,
         context: GRPCCore.ServerContext
@@ -3730,6 +3930,36 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
         return GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>(
             message: try await self.write(
                 request: request.messages,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func upload(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_UploadRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_UploadResponse> {
+        return GRPCCore.StreamingServerResponse<Blocktree_V1_UploadResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.upload(
+                    request: request.messages,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    public func cancelUpload(
+        request: GRPCCore.ServerRequest<Blocktree_V1_CancelUploadRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CancelUploadResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_CancelUploadResponse>(
+            message: try await self.cancelUpload(
+                request: request.message,
                 context: context
             ),
             metadata: [:]
@@ -4328,6 +4558,62 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WriteResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Upload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > 
+        /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+        /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+        /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+        /// > 
+        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > 
+        /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_UploadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_UploadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func upload<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_UploadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_UploadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_UploadResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_UploadResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "CancelUpload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+        /// > gone, or that of another credential.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CancelUploadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CancelUploadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func cancelUpload<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CancelUploadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CancelUploadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CancelUploadResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelUploadResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Truncate" method.
@@ -5376,6 +5662,82 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.clientStreaming(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.Write.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Upload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > 
+        /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+        /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+        /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+        /// > 
+        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > 
+        /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_UploadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_UploadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func upload<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_UploadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_UploadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_UploadResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_UploadResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.bidirectionalStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Upload.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "CancelUpload" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+        /// > gone, or that of another credential.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CancelUploadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CancelUploadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func cancelUpload<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CancelUploadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CancelUploadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CancelUploadResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelUploadResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.CancelUpload.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -6633,6 +6995,72 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
+    /// Call the "Upload" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+    /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+    /// > 
+    /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+    /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+    /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+    /// > 
+    /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+    /// > 
+    /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func upload<Result>(
+        request: GRPCCore.StreamingClientRequest<Blocktree_V1_UploadRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_UploadResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.upload(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_UploadRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_UploadResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CancelUpload" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+    /// > gone, or that of another credential.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func cancelUpload<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_CancelUploadRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelUploadResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.cancelUpload(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CancelUploadRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CancelUploadResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Truncate" method.
     ///
     /// > Source IDL Documentation:
@@ -7779,6 +8207,81 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             producer: producer
         )
         return try await self.write(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Upload" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+    /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+    /// > 
+    /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+    /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+    /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
+    /// > 
+    /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+    /// > 
+    /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func upload<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Blocktree_V1_UploadRequest>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_UploadResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Blocktree_V1_UploadRequest>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.upload(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CancelUpload" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+    /// > gone, or that of another credential.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func cancelUpload<Result>(
+        _ message: Blocktree_V1_CancelUploadRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelUploadResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_CancelUploadRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.cancelUpload(
             request: request,
             options: options,
             onResponse: handleResponse

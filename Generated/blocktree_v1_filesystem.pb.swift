@@ -1935,6 +1935,117 @@ public nonisolated struct Blocktree_V1_WriteResponse: Sendable {
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
+/// A part of an upload.
+public nonisolated struct Blocktree_V1_UploadRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Only in the first message of each call. The mode must be REPLACE, CREATE, COPY or REPLACE_UNCHANGED. `operation` is
+  /// required, and `ends_explicitly` is implied. All calls of an upload send the same header; after SESSION_UNKNOWN or
+  /// OPERATION_TOO_OLD, the token also works with a new operation id.
+  public var header: Blocktree_V1_WriteHeader {
+    get {_header ?? Blocktree_V1_WriteHeader()}
+    set {_header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  public var hasHeader: Bool {self._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  public mutating func clearHeader() {self._header = nil}
+
+  /// The next bytes, at most 1 MiB.
+  public var data: Data = Data()
+
+  /// As in WriteRequest.
+  public var zeros: UInt64 = 0
+
+  /// The size of the whole file, including the bytes of earlier calls. Required in the last message, and only there.
+  /// Close the stream after it.
+  public var totalByteCount: UInt64 {
+    get {_totalByteCount ?? 0}
+    set {_totalByteCount = newValue}
+  }
+  /// Returns true if `totalByteCount` has been explicitly set.
+  public var hasTotalByteCount: Bool {self._totalByteCount != nil}
+  /// Clears the value of `totalByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearTotalByteCount() {self._totalByteCount = nil}
+
+  /// Only in the first message: the token to continue from; empty for a new upload. The data of this call begins at the
+  /// `stored_byte_count` that came with the token. The client must make sure that its source has not changed. If the
+  /// cluster has stored further bytes, they must equal those of this call, or the error is UPLOAD_GONE.
+  public var resumeToken: Data = Data()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _header: Blocktree_V1_WriteHeader? = nil
+  fileprivate var _totalByteCount: UInt64? = nil
+}
+
+/// Reports the progress of an upload: when the call is accepted, when pieces are stored, and about once a second while
+/// data arrives. A file that fits into one piece may get only the last response.
+public nonisolated struct Blocktree_V1_UploadResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Continues the upload at `stored_byte_count`. It is opaque, has at most 8 KiB, and works only with the credential
+  /// that began the upload. Earlier tokens stay valid. Empty if this response confirms no stored bytes.
+  public var resumeToken: Data = Data()
+
+  /// With `resume_token`: the number of durable bytes from the beginning of the file, including zeros. It can be 0, or
+  /// lie within a message. A client may wait for it to grow when 16 MiB or more of `data` are unconfirmed.
+  public var storedByteCount: UInt64 = 0
+
+  /// The position up to which the process has received the file. It only shows progress.
+  public var receivedByteCount: UInt64 = 0
+
+  /// Only in the last response: the complete file, which is durable and has its name.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+}
+
+/// Asks to delete an unfinished upload.
+public nonisolated struct Blocktree_V1_CancelUploadRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path in the upload's header. It only selects the cluster.
+  public var path: String = String()
+
+  /// Any token of the upload.
+  public var resumeToken: Data = Data()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers CancelUpload.
+public nonisolated struct Blocktree_V1_CancelUploadResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 /// Asks for a new size.
 public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -6177,6 +6288,163 @@ nonisolated extension Blocktree_V1_WriteResponse: SwiftProtobuf.Message, SwiftPr
 
   public static func ==(lhs: Blocktree_V1_WriteResponse, rhs: Blocktree_V1_WriteResponse) -> Bool {
     if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_UploadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".UploadRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0\u{3}total_byte_count\0\u{3}resume_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.data) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.zeros) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._totalByteCount) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.resumeToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._header {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.data.isEmpty {
+      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 2)
+    }
+    if self.zeros != 0 {
+      try visitor.visitSingularUInt64Field(value: self.zeros, fieldNumber: 3)
+    }
+    try { if let v = self._totalByteCount {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    } }()
+    if !self.resumeToken.isEmpty {
+      try visitor.visitSingularBytesField(value: self.resumeToken, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_UploadRequest, rhs: Blocktree_V1_UploadRequest) -> Bool {
+    if lhs._header != rhs._header {return false}
+    if lhs.data != rhs.data {return false}
+    if lhs.zeros != rhs.zeros {return false}
+    if lhs._totalByteCount != rhs._totalByteCount {return false}
+    if lhs.resumeToken != rhs.resumeToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_UploadResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".UploadResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}resume_token\0\u{3}stored_byte_count\0\u{3}received_byte_count\0\u{1}info\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.resumeToken) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.storedByteCount) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.receivedByteCount) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.resumeToken.isEmpty {
+      try visitor.visitSingularBytesField(value: self.resumeToken, fieldNumber: 1)
+    }
+    if self.storedByteCount != 0 {
+      try visitor.visitSingularUInt64Field(value: self.storedByteCount, fieldNumber: 2)
+    }
+    if self.receivedByteCount != 0 {
+      try visitor.visitSingularUInt64Field(value: self.receivedByteCount, fieldNumber: 3)
+    }
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_UploadResponse, rhs: Blocktree_V1_UploadResponse) -> Bool {
+    if lhs.resumeToken != rhs.resumeToken {return false}
+    if lhs.storedByteCount != rhs.storedByteCount {return false}
+    if lhs.receivedByteCount != rhs.receivedByteCount {return false}
+    if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_CancelUploadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".CancelUploadRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}resume_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.resumeToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.resumeToken.isEmpty {
+      try visitor.visitSingularBytesField(value: self.resumeToken, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_CancelUploadRequest, rhs: Blocktree_V1_CancelUploadRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.resumeToken != rhs.resumeToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_CancelUploadResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".CancelUploadResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_CancelUploadResponse, rhs: Blocktree_V1_CancelUploadResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

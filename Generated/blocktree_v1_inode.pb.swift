@@ -692,49 +692,60 @@ public nonisolated struct Blocktree_V1_Readcap: Sendable {
 }
 
 /// The part that changes when a name is added or removed.
-public nonisolated struct Blocktree_V1_LinksPart: Sendable {
+public nonisolated struct Blocktree_V1_LinksPart: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The id of the inode.
   public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
+    get {_storage._fileID ?? Blocktree_V1_FileId()}
+    set {_uniqueStorage()._fileID = newValue}
   }
   /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
+  public var hasFileID: Bool {_storage._fileID != nil}
   /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
+  public mutating func clearFileID() {_uniqueStorage()._fileID = nil}
 
   /// The version of the record that these links were committed with.
-  public var version: UInt64 = 0
+  public var version: UInt64 {
+    get {_storage._version}
+    set {_uniqueStorage()._version = newValue}
+  }
 
   /// Number of names. An inode without a name exists only while it is open or pending.
-  public var count: UInt32 = 0
+  public var count: UInt32 {
+    get {_storage._count}
+    set {_uniqueStorage()._count = newValue}
+  }
 
   /// The directories that contain the names, one entry for each name. At most 1,000.
-  public var parents: [Blocktree_V1_FileId] = []
+  public var parents: [Blocktree_V1_FileId] {
+    get {_storage._parents}
+    set {_uniqueStorage()._parents = newValue}
+  }
 
   /// Set while the inode has no confirmed name yet, or is kept only because it is open.
   public var pending: Blocktree_V1_PendingMark {
-    get {_pending ?? Blocktree_V1_PendingMark()}
-    set {_pending = newValue}
+    get {_storage._pending ?? Blocktree_V1_PendingMark()}
+    set {_uniqueStorage()._pending = newValue}
   }
   /// Returns true if `pending` has been explicitly set.
-  public var hasPending: Bool {self._pending != nil}
+  public var hasPending: Bool {_storage._pending != nil}
   /// Clears the value of `pending`. Subsequent reads from it will return its default value.
-  public mutating func clearPending() {self._pending = nil}
+  public mutating func clearPending() {_uniqueStorage()._pending = nil}
 
   /// As in ContentPart.
-  public var actingFor: String = String()
+  public var actingFor: String {
+    get {_storage._actingFor}
+    set {_uniqueStorage()._actingFor = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
-  fileprivate var _pending: Blocktree_V1_PendingMark? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Marks an inode that has no confirmed name.
@@ -777,6 +788,12 @@ public nonisolated struct Blocktree_V1_PendingMark: Sendable {
   /// abandoned uploads to a directory of another cluster stay until a filesystem service of the inode's cluster deletes
   /// them.
   public var uploading: Bool = false
+
+  /// With `uploading`: whether the client can continue the upload in another call. See FilesystemService.Upload.
+  public var resumable: Bool = false
+
+  /// With `resumable`: whether the last call has ended, so that the upload is idle.
+  public var waiting: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1591,56 +1608,102 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
   public static let protoMessageName: String = _protobuf_package + ".LinksPart"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}count\0\u{1}parents\0\u{1}pending\0\u{3}acting_for\0")
 
+  fileprivate class _StorageClass {
+    var _fileID: Blocktree_V1_FileId? = nil
+    var _version: UInt64 = 0
+    var _count: UInt32 = 0
+    var _parents: [Blocktree_V1_FileId] = []
+    var _pending: Blocktree_V1_PendingMark? = nil
+    var _actingFor: String = String()
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _fileID = source._fileID
+      _version = source._version
+      _count = source._count
+      _parents = source._parents
+      _pending = source._pending
+      _actingFor = source._actingFor
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
-      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.count) }()
-      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.parents) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._pending) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self.actingFor) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._fileID) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._version) }()
+        case 3: try { try decoder.decodeSingularUInt32Field(value: &_storage._count) }()
+        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._parents) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._pending) }()
+        case 6: try { try decoder.decodeSingularStringField(value: &_storage._actingFor) }()
+        default: break
+        }
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.version != 0 {
-      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
-    }
-    if self.count != 0 {
-      try visitor.visitSingularUInt32Field(value: self.count, fieldNumber: 3)
-    }
-    if !self.parents.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.parents, fieldNumber: 4)
-    }
-    try { if let v = self._pending {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    if !self.actingFor.isEmpty {
-      try visitor.visitSingularStringField(value: self.actingFor, fieldNumber: 6)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._fileID {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._version != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._version, fieldNumber: 2)
+      }
+      if _storage._count != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._count, fieldNumber: 3)
+      }
+      if !_storage._parents.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._parents, fieldNumber: 4)
+      }
+      try { if let v = _storage._pending {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if !_storage._actingFor.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._actingFor, fieldNumber: 6)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_LinksPart, rhs: Blocktree_V1_LinksPart) -> Bool {
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.version != rhs.version {return false}
-    if lhs.count != rhs.count {return false}
-    if lhs.parents != rhs.parents {return false}
-    if lhs._pending != rhs._pending {return false}
-    if lhs.actingFor != rhs.actingFor {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._fileID != rhs_storage._fileID {return false}
+        if _storage._version != rhs_storage._version {return false}
+        if _storage._count != rhs_storage._count {return false}
+        if _storage._parents != rhs_storage._parents {return false}
+        if _storage._pending != rhs_storage._pending {return false}
+        if _storage._actingFor != rhs_storage._actingFor {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1648,7 +1711,7 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".PendingMark"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}operation\0\u{3}since_ns\0\u{1}condemned\0\u{1}unlinked\0\u{1}uploading\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}operation\0\u{3}since_ns\0\u{1}condemned\0\u{1}unlinked\0\u{1}uploading\0\u{1}resumable\0\u{1}waiting\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1662,6 +1725,8 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
       case 4: try { try decoder.decodeSingularBoolField(value: &self.condemned) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.unlinked) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.uploading) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.resumable) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.waiting) }()
       default: break
       }
     }
@@ -1690,6 +1755,12 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
     if self.uploading != false {
       try visitor.visitSingularBoolField(value: self.uploading, fieldNumber: 6)
     }
+    if self.resumable != false {
+      try visitor.visitSingularBoolField(value: self.resumable, fieldNumber: 7)
+    }
+    if self.waiting != false {
+      try visitor.visitSingularBoolField(value: self.waiting, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1700,6 +1771,8 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
     if lhs.condemned != rhs.condemned {return false}
     if lhs.unlinked != rhs.unlinked {return false}
     if lhs.uploading != rhs.uploading {return false}
+    if lhs.resumable != rhs.resumable {return false}
+    if lhs.waiting != rhs.waiting {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1347,6 +1347,12 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._allowsSharing = newValue}
   }
 
+  /// The cluster's incarnation: 1 at first, and higher after each recovery or restore. 0 from earlier releases.
+  public var incarnation: UInt64 {
+    get {_storage._incarnation}
+    set {_uniqueStorage()._incarnation = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -3288,7 +3294,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3306,6 +3312,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _limits: [Blocktree_V1_SpaceLimit] = []
     var _listsLimits: Bool = false
     var _allowsSharing: Bool = false
+    var _incarnation: UInt64 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3331,6 +3338,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _limits = source._limits
       _listsLimits = source._listsLimits
       _allowsSharing = source._allowsSharing
+      _incarnation = source._incarnation
     }
   }
 
@@ -3364,6 +3372,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 13: try { try decoder.decodeRepeatedMessageField(value: &_storage._limits) }()
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._listsLimits) }()
         case 15: try { try decoder.decodeSingularBoolField(value: &_storage._allowsSharing) }()
+        case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._incarnation) }()
         default: break
         }
       }
@@ -3421,6 +3430,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if _storage._allowsSharing != false {
         try visitor.visitSingularBoolField(value: _storage._allowsSharing, fieldNumber: 15)
       }
+      if _storage._incarnation != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._incarnation, fieldNumber: 16)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3445,6 +3457,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._limits != rhs_storage._limits {return false}
         if _storage._listsLimits != rhs_storage._listsLimits {return false}
         if _storage._allowsSharing != rhs_storage._allowsSharing {return false}
+        if _storage._incarnation != rhs_storage._incarnation {return false}
         return true
       }
       if !storagesAreEqual {return false}

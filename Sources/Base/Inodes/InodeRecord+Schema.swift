@@ -305,6 +305,8 @@ extension LinksPart: RecordPart {
         since: message.pending.sinceNs, isCondemned: message.pending.condemned,
         isRemovedWhileOpen: message.pending.unlinked,
         isUploading: message.pending.uploading)
+      self.pending?.isResumable = message.pending.resumable
+      self.pending?.isWaiting = message.pending.waiting
     }
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
   }
@@ -323,6 +325,8 @@ extension LinksPart: RecordPart {
         $0.condemned = pending.isCondemned
         $0.unlinked = pending.isRemovedWhileOpen
         $0.uploading = pending.isUploading
+        $0.resumable = pending.isResumable
+        $0.waiting = pending.isWaiting
       }
     }
     message.actingFor = self.actingFor?.description ?? ""

@@ -169,6 +169,10 @@ package struct PendingMark: Hashable, Sendable {
   package var isRemovedWhileOpen: Bool
   /// Whether the content is still being uploaded, so that no directory can contain a name yet.
   package var isUploading: Bool
+  /// Whether the client can continue the upload in another call.
+  package var isResumable: Bool = false
+  /// Whether the last call of a resumable upload has ended.
+  package var isWaiting: Bool = false
 
   package init(
     directory: FileID, operation: OperationID?, since: Int64, isCondemned: Bool = false,
@@ -372,5 +376,15 @@ package struct RecordSigner: Sendable {
     let digest = Digest32(sha256: body)
     let signature = try self.key.sign(digest, purpose: Part.purpose, cache: self.verifiedSignatures)
     return Signed(part: part, body: body, digest: digest, signature: signature, signer: self.chainDigest)
+  }
+}
+
+extension InodeRecord {
+  /// The mark of an upload that its client can continue; nil for all other inodes.
+  package var resumableUploadMark: PendingMark? {
+    guard let mark = self.links.part.pending, mark.isUploading, mark.isResumable, !mark.isCondemned,
+      self.links.part.count == 0, self.attributes.part.type == .file
+    else { return nil }
+    return mark
   }
 }

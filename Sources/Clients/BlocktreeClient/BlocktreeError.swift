@@ -83,6 +83,8 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
     public static let operationReused = Reason(rawValue: "OPERATION_REUSED")
     /// The process did not get all data of a write.
     public static let uploadIncomplete = Reason(rawValue: "UPLOAD_INCOMPLETE")
+    /// An interrupted upload cannot be continued, and its source cannot start again.
+    public static let uploadGone: Reason = Reason(rawValue: "UPLOAD_GONE")
     public static let sessionUnknown = Reason(rawValue: "SESSION_UNKNOWN")
     public static let versionGone = Reason(rawValue: "VERSION_GONE")
     public static let dataLoss = Reason(rawValue: "DATA_LOSS")

@@ -94,6 +94,9 @@ public struct Client: FileOperations {
   /// of the processor time of separate calls.
   package var batchesOperations: Bool = false
 
+  /// Whether uploads from sources that can be read only once keep their unconfirmed data in memory, to resume.
+  package var buffersUploads: Bool = true
+
   /// How many seconds removed and replaced files stay in the trash if no directory has a rule for it; 0 to follow
   /// ``ClientConfiguration/keepsReplacedFiles``. Shared by all copies of the client.
   package var trashRetentionSeconds: UInt32 {

@@ -18,9 +18,11 @@ package struct Capabilities: OptionSet, Sendable {
   package static let replaceUnchanged = Capabilities(rawValue: 1 << 0)
   /// The process knows shared folders and devices.
   package static let sharing: Capabilities = Capabilities(rawValue: 1 << 1)
+  /// The process has the calls `Upload` and `CancelUpload`.
+  package static let resumableUploads: Capabilities = Capabilities(rawValue: 1 << 2)
 
   /// The capabilities of a process of this release.
-  package static let current: Capabilities = [.replaceUnchanged, .sharing]
+  package static let current: Capabilities = [.replaceUnchanged, .sharing, .resumableUploads]
 }
 
 /// The capabilities of a connection's client, which arrive after the handshake.

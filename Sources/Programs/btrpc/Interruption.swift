@@ -12,15 +12,42 @@ enum Interruption {
     try await body()
   }
 
-  private static func end(on signals: AsyncStream<Int32>) async {
-    for await number in signals {
-      UnfinishedFiles.discardAll {
-        // End by the same signal, so that the parent process sees the cause.
-        signal(number, SIG_DFL)
-        kill(getpid(), number)
-        // The signal may take a moment to arrive. Do nothing else until then.
-        while true { sleep(1) }
+  /// Runs `body`. A signal cancels it, and ends the program when its uploads have freed their pieces, or after some
+  /// seconds.
+  static func cancellingUploads(_ body: @escaping @Sendable () async throws -> Void) async throws {
+    let signals: AsyncStream<Int32> = Signals.receivedNumbers(
+      [SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) })
+    try await withThrowingTaskGroup(of: Int32?.self) { group in
+      group.addTask { await signals.first { _ in true } }
+      group.addTask {
+        try await body()
+        return nil
       }
+      let number: Int32? = try await group.next() ?? nil
+      group.cancelAll()
+      guard let number else { return }
+      // A second signal ends the program at once.
+      signal(number, SIG_DFL)
+      Task {
+        try? await Task.sleep(for: .seconds(4))
+        self.end(by: number)
+      }
+      _ = await group.nextResult()
+      self.end(by: number)
+    }
+  }
+
+  private static func end(on signals: AsyncStream<Int32>) async {
+    for await number in signals { self.end(by: number) }
+  }
+
+  private static func end(by number: Int32) {
+    UnfinishedFiles.discardAll {
+      // End by the same signal, so that the parent process sees the cause.
+      signal(number, SIG_DFL)
+      kill(getpid(), number)
+      // The signal may take a moment to arrive. Do nothing else until then.
+      while true { sleep(1) }
     }
   }
 }

@@ -78,6 +78,8 @@ package enum RPCTable {
     RPCMethod(Files.MakeLink.descriptor, Files.MakeLink.Input.self, Files.MakeLink.Output.self),
     RPCMethod(Files.Read.descriptor, Files.Read.Input.self, Files.Read.Output.self),
     RPCMethod(Files.Write.descriptor, Files.Write.Input.self, Files.Write.Output.self),
+    RPCMethod(Files.Upload.descriptor, Files.Upload.Input.self, Files.Upload.Output.self),
+    RPCMethod(Files.CancelUpload.descriptor, Files.CancelUpload.Input.self, Files.CancelUpload.Output.self),
     RPCMethod(Files.Truncate.descriptor, Files.Truncate.Input.self, Files.Truncate.Output.self),
     RPCMethod(Files.Rename.descriptor, Files.Rename.Input.self, Files.Rename.Output.self),
     RPCMethod(Files.Remove.descriptor, Files.Remove.Input.self, Files.Remove.Output.self),

@@ -767,6 +767,14 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .init()
   }
 
+  func upload(
+    request: Requests<Blocktree_V1_UploadRequest>, response: Writer<Blocktree_V1_UploadResponse>, context: ServerContext
+  ) async throws { throw self.unimplemented }
+
+  func cancelUpload(
+    request: Blocktree_V1_CancelUploadRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_CancelUploadResponse { throw self.unimplemented }
+
   func makeSymbolicLink(
     request: Blocktree_V1_MakeSymbolicLinkRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeSymbolicLinkResponse { throw self.unimplemented }

@@ -296,6 +296,8 @@ struct GatedVolume: Volume {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)
   }
+  func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.base.incarnationNumber() }
+
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel {
     try self.gate.reach()
     return try await self.base.appliedFormatLevel()

@@ -19,7 +19,7 @@ struct RequestSender {
 
   var filesystem: Filesystem { self.process.filesystem }
 
-  private var handler: FilesystemServiceHandler {
+  var handler: FilesystemServiceHandler {
     .init(self.filesystem.parts, self.process.files, introduction: .init(rootCertificate: [], startFrom: { [] }))
   }
 

@@ -23,8 +23,8 @@ public struct CopyOptions: Sendable {
 }
 
 extension Client {
-  /// Copies a local file to the domain. An interrupted transfer starts again a few times, if the write mode allows
-  /// that. Holes in the file, for example in a disk image, stay holes.
+  /// Copies a local file to the domain. An interrupted transfer of a whole file resumes, or starts again if the file
+  /// has changed. Holes in the file, for example in a disk image, stay holes.
   ///
   /// - Parameter source: a path. Characters from U+EF80 to U+EFFF represent the bytes 0x80 to 0xFF in names that are
   ///   not valid UTF-8.
@@ -95,20 +95,23 @@ extension Client {
         LocalFile.storedByteCount(descriptor.value, size: description.size, sectorSize: sectorSize)
       }
     }
-    return try await self.writeParts(
-      to: path, writeMode, mode: mode, modified: modified, byteCount: byteCount, isRestartable: isSeekable,
-      apply: { copying?.apply(to: &$0) }
-    ) { file in
+    let source: UploadSource = UploadSource(
+      access: !isSeekable ? .once : description.kind == .file ? .fromAnyOffset : .fromStart,
+      version: { try await .of(descriptor) }
+    ) { file, offset in
       // Read by offset, because an earlier attempt may still be reading from the descriptor.
-      let source = LocalFileSource(descriptor: descriptor, from: isSeekable ? 0 : nil, on: eventLoop)
-      try await file.send(from: source, keepsHoles: copying != nil, progress: options.progress)
+      let source = LocalFileSource(
+        descriptor: descriptor, from: isSeekable ? Int64(clamping: offset) : nil, on: eventLoop)
+      try await file.send(from: source, keepsHoles: copying != nil) { options.progress?(offset + $0) }
     }
+    return try await self.writeParts(
+      to: path, writeMode, mode: mode, modified: modified, byteCount: byteCount, apply: { copying?.apply(to: &$0) },
+      source)
   }
 
   /// Copies the data from an open descriptor, which the caller still owns, to the domain.
   ///
-  /// If the write creates or replaces a file, up to 1 MiB are collected first, and can be sent again if the process
-  /// fails. More data cannot be read twice, so a failure is thrown.
+  /// If the write creates or replaces a file, it resumes after an interruption, from a buffer of up to 24 MiB.
   @discardableResult
   public func upload(
     fromDescriptor descriptor: Int32, to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644,
@@ -130,11 +133,11 @@ extension Client {
       byteCount += piece.data.count
     }
     let (begun, rest) = (head, source)
-    return try await self.writeParts(
-      to: path, writeMode, mode: mode, modified: nil, byteCount: size, isRestartable: false
-    ) { file in
-      try await file.send(begun, from: rest, keepsHoles: false, progress: progress)
-    }
+    var content: UploadSource = UploadSource(once: {
+      try await $0.send(begun, from: rest, keepsHoles: false, progress: progress)
+    })
+    if size != nil { content.version = { try await .of(LocalDescriptor(descriptor, isOwned: false)) } }
+    return try await self.writeParts(to: path, writeMode, mode: mode, modified: nil, byteCount: size, content)
   }
 }
 

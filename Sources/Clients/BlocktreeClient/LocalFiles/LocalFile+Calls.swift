@@ -28,6 +28,7 @@ package enum LocalFile {
     package let kind: Kind
     package let mode: FileMode
     package let modified: Timestamp
+    let statusChanged: Timestamp
     package let size: UInt64
     package let identity: Identity
     /// Number of names (hard links).
@@ -211,6 +212,7 @@ extension LocalFile.Description {
       }
     self.mode = FileMode(rawValue: UInt16(truncatingIfNeeded: status.st_mode & 0o7777))
     self.modified = Timestamp(seconds: Int64(status.st_mtim.tv_sec), fraction: Int(status.st_mtim.tv_nsec))
+    self.statusChanged = Timestamp(seconds: Int64(status.st_ctim.tv_sec), fraction: Int(status.st_ctim.tv_nsec))
     self.size = UInt64(clamping: status.st_size)
     self.identity = LocalFile.Identity(
       device: UInt64(truncatingIfNeeded: status.st_dev), number: UInt64(truncatingIfNeeded: status.st_ino))

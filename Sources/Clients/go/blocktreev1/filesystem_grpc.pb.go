@@ -52,6 +52,20 @@ type FilesystemServiceClient interface {
 	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
 	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
 	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
+	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+	//
+	// The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+	// file its name. If its answer is lost, a new call with the same operation id returns the result.
+	//
+	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+	//
+	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+	Upload(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_UploadClient, error)
+	// Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+	// gone, or that of another credential.
+	CancelUpload(ctx context.Context, in *CancelUploadRequest, opts ...grpc.CallOption) (*CancelUploadResponse, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
@@ -352,6 +366,46 @@ func (x *filesystemServiceWriteClient) CloseAndRecv() (*WriteResponse, error) {
 	return m, nil
 }
 
+func (c *filesystemServiceClient) Upload(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_UploadClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[2], "/blocktree.v1.FilesystemService/Upload", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &filesystemServiceUploadClient{stream}
+	return x, nil
+}
+
+type FilesystemService_UploadClient interface {
+	Send(*UploadRequest) error
+	Recv() (*UploadResponse, error)
+	grpc.ClientStream
+}
+
+type filesystemServiceUploadClient struct {
+	grpc.ClientStream
+}
+
+func (x *filesystemServiceUploadClient) Send(m *UploadRequest) error {
+	return x.ClientStream.SendMsg(m)
+}
+
+func (x *filesystemServiceUploadClient) Recv() (*UploadResponse, error) {
+	m := new(UploadResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func (c *filesystemServiceClient) CancelUpload(ctx context.Context, in *CancelUploadRequest, opts ...grpc.CallOption) (*CancelUploadResponse, error) {
+	out := new(CancelUploadResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/CancelUpload", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error) {
 	out := new(TruncateResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Truncate", in, out, opts...)
@@ -461,7 +515,7 @@ func (c *filesystemServiceClient) StatFilesystem(ctx context.Context, in *StatFi
 }
 
 func (c *filesystemServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[2], "/blocktree.v1.FilesystemService/Watch", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Watch", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -493,7 +547,7 @@ func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
 }
 
 func (c *filesystemServiceClient) HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/HoldLeases", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/HoldLeases", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -542,7 +596,7 @@ func (c *filesystemServiceClient) CancelOperation(ctx context.Context, in *Cance
 }
 
 func (c *filesystemServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Session", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[5], "/blocktree.v1.FilesystemService/Session", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -692,6 +746,20 @@ type FilesystemServiceServer interface {
 	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
 	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
 	Write(FilesystemService_WriteServer) error
+	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
+	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+	//
+	// The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
+	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
+	// file its name. If its answer is lost, a new call with the same operation id returns the result.
+	//
+	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+	//
+	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+	Upload(FilesystemService_UploadServer) error
+	// Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
+	// gone, or that of another credential.
+	CancelUpload(context.Context, *CancelUploadRequest) (*CancelUploadResponse, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
@@ -892,6 +960,12 @@ func (UnimplementedFilesystemServiceServer) Read(*ReadRequest, FilesystemService
 }
 func (UnimplementedFilesystemServiceServer) Write(FilesystemService_WriteServer) error {
 	return status.Errorf(codes.Unimplemented, "method Write not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Upload(FilesystemService_UploadServer) error {
+	return status.Errorf(codes.Unimplemented, "method Upload not implemented")
+}
+func (UnimplementedFilesystemServiceServer) CancelUpload(context.Context, *CancelUploadRequest) (*CancelUploadResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CancelUpload not implemented")
 }
 func (UnimplementedFilesystemServiceServer) Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Truncate not implemented")
@@ -1137,6 +1211,50 @@ func (x *filesystemServiceWriteServer) Recv() (*WriteRequest, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+func _FilesystemService_Upload_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(FilesystemServiceServer).Upload(&filesystemServiceUploadServer{stream})
+}
+
+type FilesystemService_UploadServer interface {
+	Send(*UploadResponse) error
+	Recv() (*UploadRequest, error)
+	grpc.ServerStream
+}
+
+type filesystemServiceUploadServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceUploadServer) Send(m *UploadResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func (x *filesystemServiceUploadServer) Recv() (*UploadRequest, error) {
+	m := new(UploadRequest)
+	if err := x.ServerStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func _FilesystemService_CancelUpload_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelUploadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).CancelUpload(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/CancelUpload",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).CancelUpload(ctx, req.(*CancelUploadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _FilesystemService_Truncate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -1655,6 +1773,10 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 			Handler:    _FilesystemService_MakeLink_Handler,
 		},
 		{
+			MethodName: "CancelUpload",
+			Handler:    _FilesystemService_CancelUpload_Handler,
+		},
+		{
 			MethodName: "Truncate",
 			Handler:    _FilesystemService_Truncate_Handler,
 		},
@@ -1756,6 +1878,12 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Write",
 			Handler:       _FilesystemService_Write_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Upload",
+			Handler:       _FilesystemService_Upload_Handler,
+			ServerStreams: true,
 			ClientStreams: true,
 		},
 		{

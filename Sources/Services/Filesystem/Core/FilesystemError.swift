@@ -72,6 +72,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case outOfOrder
   /// The write ended without its announced last message, or that message has another size.
   case uploadIncomplete
+  /// The token cannot continue an upload.
+  case uploadGone
   /// The process of the actor that owns the open file cannot be reached.
   case ownerUnreachable
   /// A background task must stop. Internal: clients never get this error.
@@ -150,6 +152,8 @@ extension FilesystemError: StatusConvertible {
     case .notOpen: .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")
     case .uploadIncomplete:
       .init(.invalidArgument, "The write did not end with the size of its data.", reason: "UPLOAD_INCOMPLETE")
+    case .uploadGone:
+      .init(.failedPrecondition, "The interrupted upload cannot be continued; start it again.", reason: "UPLOAD_GONE")
     case .outOfOrder:
       .init(
         .failedPrecondition, "This write must continue the last one, but another write came between.",

@@ -43,6 +43,17 @@ extension FilesystemServiceHandler {
     }
   }
 
+  /// Performs a write that this process finishes even if it is not the leader: the client may be unable to resend it.
+  func performStreamedWrite<Answer>(
+    _ context: ServerContext, _ body: (CallerIdentity) async throws -> Answer
+  ) async throws -> Answer {
+    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
+      // A leader has already applied all removals of credentials.
+      let isCurrent: Bool = self.filesystem.member?.isLeading ?? true
+      return try await body(isCurrent ? self.caller(context) : self.recheckedCaller(context))
+    }
+  }
+
   /// Forwards commits to the leader, and waits for the end of an election, unless the caller follows `NOT_LEADER`. All
   /// retries of the call share one budget.
   func forwardingCommitsToLeader<Answer>(

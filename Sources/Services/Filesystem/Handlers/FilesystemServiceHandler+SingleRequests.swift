@@ -23,6 +23,9 @@ extension FilesystemServiceHandler: SingleRequestMethodProvider {
       .init(serializing: Blocktree_V1_FilesystemService.Method.Read.descriptor) { request, write, context in
         try await self.read(request, context) { try await write($0.serializedBytes()) }
       },
+      .init(Blocktree_V1_FilesystemService.Method.CancelUpload.descriptor) {
+        try await self.cancelUpload(request: $0, context: $1)
+      },
       .init(Blocktree_V1_FilesystemService.Method.Truncate.descriptor) {
         try await self.truncate(request: $0, context: $1)
       },

@@ -301,12 +301,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func write(
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
-    // The client may be unable to resend the stream, so this process finishes the write even if it is not the leader.
-    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
-      // A leader has already applied all removals of credentials.
-      let isCurrent = self.filesystem.member?.isLeading ?? true
-      return try await self.write(
-        request, isCurrent ? self.caller(context) : self.recheckedCaller(context), isForLeader: context.requiresLeader)
+    try await self.performStreamedWrite(context) {
+      try await self.write(request, $0, isForLeader: context.requiresLeader)
     }
   }
 
@@ -322,32 +318,18 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let path = try WriteTarget(header)
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
-    let replaced = try header.expectedFile
+    _ = try header.expectedFile
     let asked = try OperationContext(caller, header, content: nil)
     var info: FileInfo
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
-      let modified = try header.requestedModificationTime
-      var upload = try await self.parts.uploads.beginUpload(
-        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
-        takesName: header.replacesSymbolicLink, replaced: replaced, asked)
-      if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
+      var upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
       do {
-        // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
-        if isForLeader, header.hasOperation { try await self.filesystem.requireLeading() }
         try await upload.receive(first.data, zeros: first.zeros)
         while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
         // An aborted stream must not create a truncated file.
         try Task.checkCancellation()
-        upload.request = try OperationContext(caller, header, content: messages.checksum)
-        // After an election, the client sends a short file to the new leader. Commits from here would keep losing
-        // against the writes that the leader performs in the same directory.
-        let isSentAgain = isForLeader && header.hasOperation && !upload.hasSealedPiece
-        let forwards = WriteForwardingVolume.forwardsToLeader && !isSentAgain
-        info = try await WriteForwardingVolume.$forwardsToLeader.withValue(forwards) {
-          try await RetryBudget.begin { () async throws(FilesystemError) in try await upload.finish(modified: modified)
-          }
-        }
+        info = try await upload.finish(header, messages.checksum, isForLeader: isForLeader)
       } catch {
         await upload.abandon()
         throw error

@@ -18,7 +18,7 @@ extension Edit {
   /// Creates an inode without a name, marked as pending.
   mutating func createNamelessInode(
     _ file: FileID, in directory: FileID, owner: TreePath, change: FileContentIO.ChangedContent,
-    operation: OperationID?
+    operation: OperationID?, isResumable: Bool = false
   ) throws(FilesystemError) {
     let acting = self.actingFor
     var content = change.content
@@ -31,6 +31,7 @@ extension Edit {
     attributes.actingFor = acting
     var links = LinksPart(fileID: file, version: 1, count: 0, parents: [])
     links.pending = PendingMark(directory: directory, operation: operation, since: self.time, isUploading: true)
+    links.pending?.isResumable = isResumable
     links.actingFor = acting
     var draft = RecordDraft(new: file, content: content, attributes: attributes, links: links)
     draft.blocks = change.blocks

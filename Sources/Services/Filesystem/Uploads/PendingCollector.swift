@@ -56,12 +56,16 @@ package struct MarkedInodeScan: Sendable {
 package struct PendingCollector: Sendable {
   let core: Filesystem
 
+  /// Nanoseconds for which a resumable upload waits for its client.
+  private static let resumableUploadLifetime: Int64 = 3_600_000_000_000
+
   /// Deletes pending inodes of abandoned uploads, and files without a name that no process has open.
   ///
   /// Uploads in progress also have pending inodes, in this and other processes, but their inodes change regularly.
   /// Deletes nothing while the cluster is frozen: draining does not copy these inodes.
   ///
   /// - Parameter nanoseconds: the time since an upload's last piece. Use 0 only when no upload can be in progress.
+  ///   Resumable uploads stay for at least an hour.
   /// - Returns: the number of deleted inodes.
   package func removeAbandonedUploads(olderThan nanoseconds: Int64) async throws(FilesystemError) -> Int {
     var round = MarkedInodeScan(countMax: .max)
@@ -127,14 +131,15 @@ package struct PendingCollector: Sendable {
   private func needsCleanup(_ record: InodeRecord, steps: Int64?, uploads: Int64?) -> Bool {
     guard let mark = record.links.part.pending else { return false }
     let isUpload = mark.directory.generation == self.core.sectors.generation
-    guard let age = isUpload ? uploads : steps, !isUpload || record.links.part.count == 0 else { return false }
+    guard var age = isUpload ? uploads : steps, !isUpload || record.links.part.count == 0 else { return false }
+    if record.resumableUploadMark != nil { age = max(age, Self.resumableUploadLifetime) }
     // Uploads in progress change their inode with each piece.
     return mark.isRemovedWhileOpen
       || max(mark.since, Int64(clamping: record.content.part.modified)) <= self.core.now() - age
   }
 
   /// Deletes an inode without a name; false when a process has it open, or when it was changed meanwhile.
-  private func removeNameless(_ record: InodeRecord) async throws(FilesystemError) -> Bool {
+  func removeNameless(_ record: InodeRecord) async throws(FilesystemError) -> Bool {
     var edit = Edit(self.core, caller: .principal(self.core.identity.path))
     // No process can have an unfinished upload open.
     edit.failsIfRemovingOpenFile = record.links.part.pending?.isRemovedWhileOpen ?? true

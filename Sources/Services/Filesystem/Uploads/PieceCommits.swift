@@ -26,6 +26,7 @@ final class PieceCommits: Sendable {
   private static let signedDigestsMax: Int = 256
 
   let filesystem: Filesystem
+  let progress: UploadProgress?
   private let file: FileID
   private let directory: FileID
   private let request: OperationContext
@@ -33,6 +34,7 @@ final class PieceCommits: Sendable {
 
   init(_ upload: Upload) {
     self.filesystem = upload.filesystem
+    self.progress = upload.progress
     self.file = upload.fileID
     self.directory = upload.parent.fileID
     self.request = upload.request
@@ -55,7 +57,7 @@ final class PieceCommits: Sendable {
     } else {
       try edit.createNamelessInode(
         self.file, in: self.directory, owner: try self.request.writingPrincipal(), change: change,
-        operation: self.request.operation)
+        operation: self.request.operation, isResumable: self.progress != nil)
     }
     if let base { edit.conditions = [.init(self.file, base.version, acceptanceDigest: base.acceptanceDigest)] }
     let records: [InodeRecord] = try edit.sign().records

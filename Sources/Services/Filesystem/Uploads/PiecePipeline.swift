@@ -32,14 +32,16 @@ actor PiecePipeline {
   /// Oldest first. The tasks end in this order.
   private var inFlight: [Task<Void, Never>] = []
   /// The newest record that is known to be stored, or the error that has ended the upload.
-  private var outcome: Outcome = .success(nil)
+  private var outcome: Outcome
   /// The record after the large commits in flight; nil if no further commit may build on them.
   private var expected: InodeRecord?
   private var wasFast: Bool = false
   /// Set when space is short, or the leader does not accept large commits.
   private var needsSinglePieces: Bool = false
 
-  init(_ commits: PieceCommits) {
+  /// - Parameter stored: the record of an upload that is continued.
+  init(_ commits: PieceCommits, after stored: InodeRecord? = nil) {
+    self.outcome = .success(stored)
     self.commits = commits
     self.registration = commits.filesystem.content.writeMemory.registerUpload()
   }
@@ -151,7 +153,12 @@ actor PiecePipeline {
   }
 
   private func note(_ outcome: Outcome) {
-    if case .success = self.outcome { self.outcome = outcome }
+    guard case .success = self.outcome else { return }
+    self.outcome = outcome
+    switch outcome {
+    case .success(let record): self.commits.progress?.noteStored(byteCount: record?.content.part.size ?? 0)
+    case .failure(let error): if !Task.isCancelled { self.commits.progress?.end(throwing: error) }
+    }
   }
 }
 

@@ -9,13 +9,13 @@ internal import Trust
 /// A new file that gets its name when all of its content is stored. The caller must end it with `finish` or
 /// `abandon`.
 ///
-/// Up to `bufferByteCount` stay in memory, and a file of at most that size takes one commit. A longer file goes to an
+/// Up to one piece stays in memory, and a file of at most that size takes one commit. A longer file goes to an
 /// inode without a name, marked as pending, through a `PiecePipeline`. Only the owner can reach that inode, and only
 /// by its id.
 package struct Upload: Sendable {
   let uploads: Uploads
   var filesystem: Filesystem { self.uploads.core }
-  let fileID: FileID
+  var fileID: FileID
   var key: FileKey
   /// Estimated number of sectors sealed with the present key.
   var keySectorCount: UInt64 = 0
@@ -43,6 +43,8 @@ package struct Upload: Sendable {
   var isSealed = false
   /// Nil until the first piece must be stored.
   var pipeline: PiecePipeline?
+  /// Nil unless the client can resume the upload.
+  var progress: UploadProgress?
   /// The inode's record when the pipeline was last flushed.
   var stored: InodeRecord?
   var buffer: [UInt8] = []
@@ -61,7 +63,7 @@ package struct Upload: Sendable {
   /// When the last piece was sealed, in nanoseconds since 1970 UTC.
   var lastSealTime: Int64 = 0
 
-  /// Size of a piece, in bytes.
+  /// The largest size of a piece, in bytes.
   package static let bufferByteCount = WriteMemory.usualPieceByteCount
   /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
   /// without a stored piece, and a piece is stored when the next one is sealed.
@@ -90,11 +92,28 @@ package struct Upload: Sendable {
     if zeros > 0 { try await self.append(zeros: zeros) }
   }
 
-  /// The size at which the buffer is sealed: whole sectors, and at least its present size.
+  /// Continues the stored pieces of an earlier call. Call this before any data is appended.
+  mutating func resume(_ record: InodeRecord, key: FileKey) async throws(FilesystemError) {
+    let content: ContentPart = record.content.part
+    (self.fileID, self.key, self.keySectorCount, self.stored) = (record.fileID, key, content.sectorCount, record)
+    var tree: IntegrityTree = IntegrityTree(content)
+    try await self.filesystem.content.loadTreeNodes(
+      &tree, for: content.sectorCount..<content.sectorCount + 1, of: record.fileID, version: record.version)
+    self.change = FileContentIO.ChangedContent(content: content, tree: tree)
+    self.pipeline = PiecePipeline(PieceCommits(self), after: record)
+  }
+
+  /// The size of a piece that has a commit of its own. At full size, it needs to leave no room for a large commit.
+  private var singlePieceByteCount: Int {
+    let wanted: Int = self.filesystem.content.writeMemory.pieceByteCount
+    return wanted >= WriteMemory.pieceByteCountMax / 16 * 15 ? WriteMemory.pieceByteCountMax : wanted
+  }
+
+  /// The size of the next piece, in whole sectors. It can change at any time.
   private var pieceByteCount: Int {
     let isLong: Bool = self.change.content.size >= 2 * WriteMemory.pieceByteCountMax
-    let wanted: Int = isLong ? self.filesystem.content.writeMemory.pieceByteCount : WriteMemory.pieceByteCountMax
-    return Int(self.sectorCount(of: max(wanted, self.buffer.count, 1))) * self.change.content.sectorSize
+    let wanted: Int = isLong ? self.filesystem.content.writeMemory.pieceByteCount : self.singlePieceByteCount
+    return Int(self.sectorCount(of: max(wanted, 1))) * self.change.content.sectorSize
   }
 
   /// - Parameter copy: appends a range of the new bytes to the buffer.
@@ -102,18 +121,23 @@ package struct Upload: Sendable {
     byteCount: Int, copy: (Range<Int>, inout [UInt8]) -> Void
   ) async throws(FilesystemError) {
     var offset: Int = 0
-    while offset < byteCount {
-      let end: Int = min(byteCount, offset + self.pieceByteCount - self.buffer.count)
+    while true {
+      let size: Int = self.pieceByteCount
+      let end: Int = min(byteCount, offset + max(size - self.buffer.count, 0))
       copy(offset..<end, &self.buffer)
       offset = end
       // Keep the last piece in memory, so that it can be committed together with the name.
-      if offset == byteCount { break }
-      try await self.sealAndCommitPrevious(self.buffer[...])
-      self.buffer.removeAll(keepingCapacity: self.buffer.capacity < 4 * self.buffer.count)
+      if offset == byteCount, self.buffer.count <= size { break }
+      try await self.sealAndCommitPrevious(self.buffer.prefix(size))
+      if self.buffer.capacity < 4 * size {
+        self.buffer.removeFirst(size)
+      } else {
+        self.buffer = Array(self.buffer[size...])
+      }
     }
     // Seal whole sectors only. The last sector may still grow.
     let whole = (self.buffer.count - 1) / self.change.content.sectorSize * self.change.content.sectorSize
-    if self.isSealed, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
+    if self.hasSealedPiece, whole > 0, self.filesystem.now() - self.lastSealTime >= Self.incompletePieceAgeMax {
       try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
       self.buffer.removeFirst(whole)
     }
@@ -158,13 +182,13 @@ package struct Upload: Sendable {
   /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
   /// a tree node of its own.
   private func hasCommitRoom(for byteCount: Int) -> Bool {
-    self.change.blocks.byteCount + 2 * byteCount <= WriteMemory.pieceByteCountMax
+    self.change.blocks.byteCount + 2 * byteCount <= self.singlePieceByteCount
   }
 
   /// Seals a piece while the previous ones are being committed.
   private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
     try await self.submitPiece()
-    var next = FileContentIO.ChangedContent(content: self.change.content, tree: self.change.tree)
+    var next = self.change
     // Appending does not need the tree nodes that are being committed.
     next.tree.forgetUnchangedNodes()
     try self.ensureKeyCapacity(of: piece.count, in: &next.content)
@@ -315,7 +339,7 @@ package struct Upload: Sendable {
   }
 
   /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
-  private func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
+  func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
     guard
       let file = try await self.filesystem.results.find(
         self.request.identifiedOperation, in: self.parent.fileID.generation) ?? nil

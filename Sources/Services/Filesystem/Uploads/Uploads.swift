@@ -118,7 +118,7 @@ package struct Uploads: Sendable {
   }
 
   /// Whether the request was performed before. The file at the path may then be the one that it created.
-  private func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
+  func wasAlreadyPerformed(_ request: OperationContext, in directory: InodeState) async throws(FilesystemError)
     -> Bool
   {
     try await self.core.results.find(request.identifiedOperation, in: directory.fileID.generation) != nil

@@ -16,7 +16,7 @@ enum LoginPolicy {
       "Stat", "List", "MakeDirectory", "MakeSymbolicLink", "ReadSymbolicLink", "MakeLink", "Read", "Write", "Truncate",
       "Rename", "Remove", "OpenFile", "KeepFiles", "LockFile", "FindFileLock", "CloseFiles", "SetAttributes",
       "ReadExtendedAttributes", "ChangeExtendedAttribute", "StatFilesystem", "Watch", "HoldLeases", "OpenSession",
-      "CancelOperation", "Session", "Grant", "Revoke", "ChangeShare", "ListShares",
+      "CancelOperation", "Session", "Grant", "Revoke", "ChangeShare", "ListShares", "Upload", "CancelUpload",
     ],
     "blocktree.v1.WebLinkService": ["MakeWebLink", "ListWebLinks", "WithdrawWebLink", "OpenWebLink"],
     // Clients need these to find and reach the leader, and to list people.

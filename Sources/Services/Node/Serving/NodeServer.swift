@@ -102,7 +102,7 @@ extension Node {
     policy.observer = CallMetrics(context.metrics)
     policy.methodsWithFewFields = [
       Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,
-      Blocktree_V1_ExposureService.Method.Expose.descriptor,
+      Blocktree_V1_FilesystemService.Method.Upload.descriptor, Blocktree_V1_ExposureService.Method.Expose.descriptor,
       Grpc_Reflection_V1_ServerReflection.Method.ServerReflectionInfo.descriptor,
       Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
     ]

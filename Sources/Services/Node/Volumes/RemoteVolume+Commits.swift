@@ -163,6 +163,8 @@ extension RemoteVolume {
       diskFreeBytes: status.diskBytesFree, inodes: status.inodes)
   }
 
+  func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.status().incarnation }
+
   func status() async throws(SectorError) -> Blocktree_V1_SectorServiceStatusResponse {
     let generation = self.generation
     return try await self.cluster.call(.read) { call in

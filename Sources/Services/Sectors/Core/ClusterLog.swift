@@ -276,6 +276,9 @@ protocol SectorHooks: Sendable {
   func note(
     _ outcomes: [Result<CommitSuccess, SectorError>], of commits: [Commit], by committer: VerifiedCredential,
     in core: SectorCluster) async
+  /// Frees space for refused commits. Returns the indexes of those that may fit now.
+  func makeRoom(for commits: [Commit], _ outcomes: [Result<CommitSuccess, SectorError>], in core: SectorCluster) async
+    -> [Int]
   /// Refuses a commit that the core has accepted, if further rules forbid it.
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError)
   /// The facts that must change together with a record.

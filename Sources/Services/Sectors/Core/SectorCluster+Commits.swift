@@ -38,6 +38,8 @@ extension SectorCluster {
   /// Sizes of batches that are split. In smaller batches, a second step costs more than it saves. With larger ones, all
   /// processors are busy anyway.
   private static let pipelinedBatchSizes = 8..<64
+  /// How often one commit makes room. Other commits can take that room first.
+  private static let roomRetriesMax: Int = 3
 
   /// A batch of commits on its way into the log.
   private struct ProposedBatch: Sendable {
@@ -111,8 +113,21 @@ extension SectorCluster {
     return begun
   }
 
-  /// Returns the results of commits once they are durable.
+  /// Returns the results of commits once they are durable. Proposes those again for which room was made.
   private func finishBatch(_ begun: ProposedBatch) async -> [Result<CommitSuccess, SectorError>] {
+    var outcomes: [Result<CommitSuccess, SectorError>] = await self.outcomes(of: begun)
+    for _ in 0..<Self.roomRetriesMax {
+      let retried: [Int] = await self.hooks.makeRoom(for: begun.commits, outcomes, in: self)
+      if retried.isEmpty { break }
+      var refused: [FileID: Version] = [:]
+      let again: ProposedBatch = await self.validateAndPropose(
+        retried.map { begun.commits[$0] }, by: begun.committer, &refused)
+      for (index, outcome) in zip(retried, await self.outcomes(of: again)) { outcomes[index] = outcome }
+    }
+    return outcomes
+  }
+
+  private func outcomes(of begun: ProposedBatch) async -> [Result<CommitSuccess, SectorError>] {
     defer { begun.span?.end() }
     let proposals: [ProposedCommit]
     switch begun.proposals {

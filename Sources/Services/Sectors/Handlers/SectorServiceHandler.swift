@@ -5,6 +5,7 @@ internal import Foundation
 package import GRPCCore
 internal import Inodes
 internal import Raft
+internal import Raft
 internal import Replication
 internal import SectorStore
 internal import SwiftProtobuf
@@ -282,6 +283,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.limits = limits?.map(\.message) ?? []
       $0.listsLimits = limits != nil
       $0.allowsSharing = cluster.sharing.allowsSharing
+      $0.incarnation = cluster.incarnation.number.rawValue
     }
   }
 

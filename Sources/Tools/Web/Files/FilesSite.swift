@@ -5,6 +5,7 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 internal import NIOCore
+private import Synchronization
 
 /// The site's pages, downloads, uploads and changes of files.
 struct FilesSite: Sendable {
@@ -152,6 +153,10 @@ struct FilesSite: Sendable {
 }
 
 extension Client {
+  /// Only this many concurrent uploads get a buffer to resume from, so that visitors cannot exhaust the memory.
+  private static let bufferedUploadsMax: Int = 4
+  private static let uploadCount: Atomic<Int> = Atomic(0)
+
   /// Stores the body of a request. If it is incomplete, the old file remains unchanged.
   ///
   /// - Parameters:
@@ -165,15 +170,19 @@ extension Client {
       try await content.forEach { try await file.write(Array($0.readableBytesView)) }
       try willStore()
     }
+    var client: Client = self
+    client.buffersUploads = Self.uploadCount.add(1, ordering: .relaxed).newValue <= Self.bufferedUploadsMax
+    defer { Self.uploadCount.subtract(1, ordering: .relaxed) }
     return switch writing {
     case .replacing:
-      try await self.write(
+      try await client.write(
         to: path, .replace, mode: mode, modified: modified, expectedByteCount: content.byteCount, body)
     case .creating:
-      try await self.write(
+      try await client.write(
         to: path, .create, mode: mode, modified: modified, expectedByteCount: content.byteCount, body)
     case .replacingUnchanged(let former):
-      try await self.write(to: path, replacing: former, modified: modified, expectedByteCount: content.byteCount, body)
+      try await client.write(
+        to: path, replacing: former, modified: modified, expectedByteCount: content.byteCount, body)
     }
   }
 }

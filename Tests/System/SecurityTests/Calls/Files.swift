@@ -343,6 +343,30 @@ enum Files {
   static let openSession: Attempt = { try await $0.ask(Blocktree_V1_FilesystemServiceOpenSessionRequest()) }
 
   /// Cancels an operation of the directory's owner.
+  static let upload: Attempt = { visit in
+    // Anonymous callers get no session.
+    let session = try? await visit.domain.withConnection(to: visit.door, as: visit.party) { connection in
+      try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client).openSession(.init()).session
+    }
+    let attempt = changing { file in
+      Blocktree_V1_UploadRequest.with {
+        ($0.header.path, $0.header.writeMode, $0.totalByteCount) = (file, .replace, 0)
+        ($0.header.operation.session, $0.header.operation.sequence) = (session ?? Data(count: 16), 1)
+      }
+    }
+    return try await attempt(visit)
+  }
+
+  static let cancelUpload: Attempt = { visit in
+    let path = try await visit.file()
+    let file = try await visit.domain.fileID(of: path)
+    let token = [file.generation, file.inode, 0, 0, 0, 0].flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
+    let outcome = try await visit.ask(
+      Blocktree_V1_CancelUploadRequest.with { ($0.path, $0.resumeToken) = (path, Data(token)) })
+    _ = try await visit.domain.directoryOwner.stat(path)
+    return outcome
+  }
+
   static let cancelOperation: Attempt = { visit in
     let session = try await visit.domain.withConnection(to: visit.door, as: .directoryOwner) { connection in
       try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client).openSession(.init()).session

@@ -67,6 +67,14 @@ extension Table {
       Row("a new file in a closed directory",            no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.writeInClosed, why: "To read a directory is not to write it."),
     ]),
+    CallRows("blocktree.v1.FilesystemService/Upload", [
+      Row("over a file of another person",               no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
+          try: Files.upload, why: "As for Write."),
+    ]),
+    CallRows("blocktree.v1.FilesystemService/CancelUpload", [
+      Row("with a token that names a complete file",     yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Files.cancelUpload, why: "It does nothing, so the answer reveals nothing."),
+    ]),
     CallRows("blocktree.v1.FilesystemService/Truncate", [
       Row("a file of another person",                    no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.truncate, why: "As for Write."),

@@ -11,8 +11,8 @@ struct Put: ClientCommand {
     abstract: "Copy files from this machine into the domain.",
     usage: "btrpc put [-r] [-p] [-q] <local> ... <path>",
     discussion: """
-      An existing file is replaced when the new one has arrived completely; if the transfer is interrupted, it stays \
-      as it was. Holes of sparse files take no space in the domain.
+      An existing file is replaced when the new one has arrived completely. After an outage, a new address or a new \
+      leader, the transfer continues where it was. Holes of sparse files take no space in the domain.
 
       With -r, directories are copied with modes, modification times, symbolic links and hard links. Existing files of \
       the same name are replaced, including symbolic links and your own read-only files; other files stay. If some \
@@ -61,6 +61,10 @@ struct Put: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
+    try await Interruption.cancellingUploads { try await self.copy(client) }
+  }
+
+  private func copy(_ client: Client) async throws {
     guard let destination = self.paths.last.flatMap({ RemotePath(argument: $0) }) else { return }
     let sources = Array(self.paths.dropLast())
     let results = CopyResults(note: CommandOutput.printNote)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import NIOCore
 internal import SectorStore
 
 /// A checksum of the data and zeros of a write, which does not depend on their division into messages.
@@ -36,4 +37,21 @@ struct ContentChecksum: Sendable {
   }
 
   private var data: UInt64 { self.incompleteBlock.withUnsafeBytes { Checksum.of($0, seed: self.blocks) } }
+}
+
+extension ContentChecksum {
+  /// Restores a state from ``writeState(to:)``, which must be the rest of the buffer.
+  init?(state: inout ByteBuffer) {
+    guard let numbers = state.readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
+      state.readableBytes < Self.blockByteCount
+    else { return nil }
+    (self.blocks, self.dataByteCount, self.zeros) = numbers
+    self.incompleteBlock = Array(state.readableBytesView)
+  }
+
+  /// Writes the state, which can contain some of the data.
+  func writeState(to buffer: inout ByteBuffer) {
+    buffer.writeMultipleIntegers(self.blocks, self.dataByteCount, self.zeros)
+    buffer.writeBytes(self.incompleteBlock)
+  }
 }

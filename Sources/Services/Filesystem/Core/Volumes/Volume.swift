@@ -73,6 +73,8 @@ package protocol Volume: Sendable {
   func usage() async throws(SectorError) -> VolumeUsage
   /// The format level of the cluster, as far as the answering member has applied its log. It never falls.
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel
+  /// The number of the cluster's incarnation, which grows with each recovery and restore; 0 if it is unknown.
+  func incarnationNumber() async throws(SectorError) -> UInt64
   /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
   /// may have limits, but runs a release that does not list them.
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
@@ -173,6 +175,8 @@ extension SectorCluster: Volume {
   }
 
   package func appliedFormatLevel() async throws(SectorError) -> FormatLevel { self.formatLevel }
+
+  package func incarnationNumber() async throws(SectorError) -> UInt64 { self.changeFeed.incarnation }
 
   package func freezeState() async throws(SectorError) -> FreezeState {
     try await self.waitUntilCurrent()

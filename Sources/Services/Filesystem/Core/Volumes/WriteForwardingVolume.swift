@@ -231,5 +231,6 @@ struct WriteForwardingVolume: Volume {
     try await self.own.quotaSettings(for: process)
   }
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel { try await self.own.appliedFormatLevel() }
+  func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.own.incarnationNumber() }
   func freezeState() async throws(SectorError) -> FreezeState { try await self.own.freezeState() }
 }
