@@ -17,12 +17,13 @@ enum ChannelRace {
   /// drop packets.
   ///
   /// - Returns: nil if there are no attempts.
-  /// - Throws: the last failure.
+  /// - Throws: the last failure, preferably one that has come from the target.
   static func run(_ attempts: [Attempt]) async throws -> BrokeredChannel? {
     try await withThrowingTaskGroup(of: Outcome.self) { group in
       defer { group.cancelAll() }
       var rest = attempts[...]
       var runningCount = 0
+      var targetFailure: (any Error)?
       func startNext() {
         guard let attempt = rest.popFirst() else { return }
         runningCount += 1
@@ -41,7 +42,10 @@ enum ChannelRace {
         case .failed(let error):
           runningCount -= 1
           startNext()
-          if runningCount == 0 { throw error }
+          if StatusDetails(describing: error).reason == "CONNECTION_NOT_MADE", !(error is LinkError) {
+            targetFailure = error
+          }
+          if runningCount == 0 { throw targetFailure ?? error }
         case .made(let channel):
           group.cancelAll()
           // Another attempt may have made a channel, too.

@@ -201,7 +201,7 @@ package final class LinkBroker: ConnectionBroker {
     _ connection: NodeConnection, at address: NetworkAddress?, _ signed: SignedOffer, needsListener: Bool = false
   ) async throws -> BrokeredChannel {
     var options = CallOptions.defaults
-    options.timeout = self.limits.helperAnswerTimeout
+    options.timeout = await connection.patience(self.limits.helperAnswerTimeout)
     let client = Blocktree_V1_LinkService.Client(wrapping: connection.client)
     var request = ConnectCall(signed).message
     request.needsListener = needsListener

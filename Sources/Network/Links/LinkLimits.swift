@@ -30,7 +30,7 @@ package struct LinkLimits: Hashable, Sendable {
   /// The maximum number of these tunnels for one principal.
   package var tunnelCountOfPrincipalMax = 32
   /// How long a tunnel waits for its two ends.
-  package var tunnelSetupTimeout = Duration.seconds(10)
+  package var tunnelSetupTimeout = Duration.seconds(20)
 
   // MARK: Kept connections
 
@@ -64,9 +64,9 @@ package struct LinkLimits: Hashable, Sendable {
   package static let helperCountMax = 16
   /// How long to wait for a helper before the next one is asked as well.
   package static let nextHelperDelay = Duration.milliseconds(300)
-  /// The timeout for connecting to a helper.
+  /// The timeout for connecting to a helper. A slower dial continues, and serves the next request.
   package var helperConnectTimeout = Duration.seconds(2)
-  /// The timeout for a helper's answer.
+  /// The timeout for a helper's answer on a local network. The connection adds time for its round trips.
   package var helperAnswerTimeout = Duration.seconds(6)
   /// After other processes could not help to reach a process, how long to wait before they are asked about it again.
   /// The time doubles with each failure, up to ``helpRetryDelayMax``.
@@ -75,6 +75,8 @@ package struct LinkLimits: Hashable, Sendable {
   package static let helpRetryDelayMax = Duration.seconds(8)
   /// How long a caller is dialled at its addresses before the relay is used.
   package var callerDialTimeout = Duration.milliseconds(1_500)
+  /// How long an address is dialled to which another connection is open. It is more likely slow than wrong.
+  var provenAddressDialTimeout: Duration { max(self.callerDialTimeout, .seconds(10)) }
   /// How long a caller that could not be dialled is not dialled again, except at the address of a kept connection.
   package var callbackRetryDelay = Duration.seconds(60)
 

@@ -251,7 +251,8 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
   ) async throws -> Blocktree_V1_ConnectResponse {
     var options = CallOptions.defaults
     // Each process waits longer than the process that it asks.
-    options.timeout = self.limits.helperAnswerTimeout - .milliseconds(250) * call.forwardCount
+    options.timeout =
+      await connection.patience(self.limits.helperAnswerTimeout) - .milliseconds(250) * call.forwardCount
     let client = Blocktree_V1_LinkService.Client(wrapping: connection.client)
     do {
       return try await client.connect(call.message, options: options)
@@ -274,14 +275,14 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
         try state.acceptedOffers.accept(offer, from: caller.path, mayUseReserve: mayUseReserve, nowMilliseconds: now)
       }
     }
-    if await self.callBack(offer, caller) { return .with { $0.reversed = .init() } }
+    if await self.callBack(offer, caller, hasRelay: call.relay != nil) { return .with { $0.reversed = .init() } }
     guard let relay = call.relay else { throw LinkError.notMade("the caller cannot be dialled") }
     try await self.dialRelay(at: relay)
     return .with { $0.relay = relay.message }
   }
 
   /// Dials the caller at its own addresses, and returns whether that worked.
-  private func callBack(_ offer: DialBackOffer, _ caller: VerifiedCredential) async -> Bool {
+  private func callBack(_ offer: DialBackOffer, _ caller: VerifiedCredential, hasRelay: Bool) async -> Bool {
     let isResting = self.state.withLock { state in
       state.undialableCallers = state.undialableCallers.filter { .now < $0.value }
       return state.undialableCallers[caller.path] != nil
@@ -299,15 +300,18 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     }
     // Dial the address of a kept connection even after a failure. The caller may only have been restarting its server,
     // and a request that it sends over that connection has no relay to fall back on.
-    if let known = self.outboundLinks.connectedAddress(of: caller.path) {
+    let known: NetworkAddress? = self.outboundLinks.connectedAddress(of: caller.path)
+    if let known {
       addresses.removeAll { $0 == known }
       addresses.insert(known, at: 0)
     }
     // Dial all at the same time, because a wrong address may never answer.
     let isReached = await withTaskGroup(of: Bool.self) { group in
       for address in addresses.prefix(LinkLimits.offeredAddressCountMax) {
+        let timeout: Duration =
+          address == known && !hasRelay ? self.limits.provenAddressDialTimeout : self.limits.callerDialTimeout
         group.addTask {
-          let served: Void? = try? await withTimeout(self.limits.callerDialTimeout) {
+          let served: Void? = try? await withTimeout(timeout) {
             try await self.dialAndServe(caller, at: address, offer.token)
           }
           return served != nil
@@ -352,13 +356,14 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
       directory == self.home || directory.isAncestor(of: self.home)
     else { throw LinkError.invalid(field: "relay") }
     var addresses = Array(relay.addresses.prefix(LinkLimits.offeredAddressCountMax))
-    if let known = self.outboundLinks.connectedAddress(of: relay.process) {
+    let known: NetworkAddress? = self.outboundLinks.connectedAddress(of: relay.process)
+    if let known {
       addresses.removeAll { $0 == known }
       addresses.insert(known, at: 0)
     }
-    let timeout = self.limits.callerDialTimeout
     var attempts = addresses.map { address -> ChannelRace.Attempt in
-      { BrokeredChannel(try await self.dialer.connectSocket(to: address, timeout: timeout), .dialled) }
+      let timeout: Duration = address == known ? self.limits.provenAddressDialTimeout : self.limits.callerDialTimeout
+      return { BrokeredChannel(try await self.dialer.connectSocket(to: address, timeout: timeout), .dialled) }
     }
     // A process above may be able to dial the relay.
     if directory != self.home {

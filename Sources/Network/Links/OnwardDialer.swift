@@ -41,7 +41,7 @@ package struct OnwardDialer: Sendable {
       guard own.kind == .dialled, let address = own.remoteAddress else {
         return try await self.broker.channel(to: target, needsListener: needsListener).channel
       }
-      return try await self.dialer.connectSocket(to: address, timeout: self.limits.callerDialTimeout)
+      return try await self.dialer.connectSocket(to: address, timeout: self.limits.provenAddressDialTimeout)
     } catch {
       throw .notConnected(target)
     }

@@ -48,6 +48,9 @@ package final class ConnectionPool: Sendable {
         for await peer in self.peersToDial {
           group.addTask { await self.runConnection(peer) }
         }
+        // Wait for running calls, but not for dials.
+        for connection in self.connections { await connection.waitUntilClosed() }
+        group.cancelAll()
       }
     } onCancel: {
       self.refuseRequests()
@@ -81,6 +84,11 @@ package final class ConnectionPool: Sendable {
     } onCancel: {
       self.cancelWaiter(peer, id)
     }
+  }
+
+  /// The connection to the peer, if one is open and takes new calls.
+  package func openConnection(to address: NetworkAddress, expecting path: TreePath?) -> NodeConnection? {
+    self.stateMachine.withLock { $0.usableConnection(to: Peer(address, expecting: path)) }
   }
 
   /// All open connections, including those that take no new calls.
@@ -157,6 +165,10 @@ struct PoolStateMachine {
   var connections: [NodeConnection] {
     self.peerStates.values.compactMap { if case .open(let connection) = $0 { connection } else { nil } }
       + self.drainingConnections.values
+  }
+
+  func usableConnection(to peer: ConnectionPool.Peer) -> NodeConnection? {
+    if case .open(let connection)? = self.peerStates[peer], connection.isUsable { connection } else { nil }
   }
 
   mutating func requestConnection(

@@ -159,6 +159,7 @@ package struct Dialer: Sendable {
     _ accepts: @escaping @Sendable (VerifiedCredential) -> Bool
   ) -> EventLoopFuture<NodeConnection> {
     let opened = channel.eventLoop.makePromise(of: NodeConnection.self)
+    let start: ContinuousClock.Instant = .now
     let verification = PeerVerification(self.security) { credential throws(ConnectionError) in
       let isExpected = path.map { $0 == credential.path } ?? true
       guard credential.kind == .process, isExpected else {
@@ -183,7 +184,7 @@ package struct Dialer: Sendable {
         NodeClientTransport(handler, channel, authority: authority, followsLeader: self.callsRequireLeader) {
           state.transferProgress
         },
-        peer: credential, kind: kind, state: state,
+        peer: credential, kind: kind, state: state, handshakeRoundTrip: .now - start,
         interceptors: self.interceptors + self.interceptorsForPeer(credential))
     }
     do {

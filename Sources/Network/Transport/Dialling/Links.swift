@@ -67,7 +67,7 @@ package final class LinkStatusRegistry: Sendable {
     return status
   }
 
-  private static func kernelMeasuredRoundTrip(_ channel: any Channel) async -> Duration? {
+  static func kernelMeasuredRoundTrip(_ channel: any Channel) async -> Duration? {
     #if os(Linux)
       let info = channel.eventLoop.flatSubmit { () -> EventLoopFuture<Duration?> in
         guard channel.isActive, let provider = channel as? any SocketOptionProvider else {

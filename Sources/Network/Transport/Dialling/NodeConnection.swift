@@ -23,11 +23,12 @@ package final class NodeConnection: Sendable {
   private let transport: NodeClientTransport
   private let interceptors: [any ClientInterceptor]
   private let state: ConnectionState
+  private let handshakeRoundTrip: Duration
   private var channel: any Channel { self.transport.channel }
 
   init(
     _ transport: NodeClientTransport, peer: VerifiedCredential, kind: LinkKind, state: ConnectionState,
-    interceptors: [any ClientInterceptor]
+    handshakeRoundTrip: Duration, interceptors: [any ClientInterceptor]
   ) {
     self.client = GRPCClient(transport: transport, interceptors: interceptors)
     self.transport = transport
@@ -36,6 +37,7 @@ package final class NodeConnection: Sendable {
     self.kind = kind
     self.executor = EventLoopExecutor(transport.channel.eventLoop)
     self.state = state
+    self.handshakeRoundTrip = handshakeRoundTrip
   }
 
   /// Whether new calls may begin. False once the connection has closed or either side wants to close it; running calls
@@ -71,6 +73,18 @@ package final class NodeConnection: Sendable {
   }
 
   // MARK: Progress
+
+  /// A longer handshake has probably waited for a busy process, not for the network.
+  private static let handshakeRoundTripMax: Duration = .seconds(2)
+
+  /// How long to wait for an answer that takes at most `base` on a local network.
+  ///
+  /// Adds four round trips, which allows for a lost packet. The kernel knows the recent ones, but only as far as a
+  /// relay. The handshake has covered the whole way.
+  package func patience(_ base: Duration) async -> Duration {
+    let recent: Duration = await LinkStatusRegistry.kernelMeasuredRoundTrip(self.channel) ?? .zero
+    return base + max(recent, min(self.handshakeRoundTrip, Self.handshakeRoundTripMax)) * 4
+  }
 
   /// The number of bytes received, plus those sent that have reached the other side. Nil when the connection has
   /// closed.
@@ -114,6 +128,8 @@ package final class NodeConnection: Sendable {
   package var localAddress: NetworkAddress? { self.channel.localAddress.flatMap { NetworkAddress($0) } }
 
   // MARK: The end
+
+  func waitUntilClosed() async { try? await self.channel.closeFuture.get() }
 
   /// Refuses new calls, and closes the connection when the running calls have ended.
   package func beginGracefulShutdown() {
