@@ -8,13 +8,15 @@ internal import Transport
 public struct ClientConfiguration: Hashable, Sendable {
   /// Time limit for each operation, including retries; nil for no limit.
   ///
-  /// Transfers are not limited as a whole. They fail when the process has sent nothing for this long, and no other
-  /// address is known. The limit does not count time in which the program is suspended, for example while the machine
+  /// Transfers are not limited as a whole. They fail when the process has sent nothing for this long, or no process
+  /// was reached. The limit does not count time in which the program is suspended, for example while the machine
   /// sleeps, or in which data of a large operation, or data queued before it, still move.
   public var timeout: Duration?
-  /// How long operations wait for a process to become reachable if none is.
+  /// How long operations wait for a process if all refuse the connection. They wait for addresses that do not
+  /// answer until their ``timeout``.
   public var connectionPatience: Duration
-  /// How long operations wait after they lost a process that they had reached: it may be restarting.
+  /// How long operations wait after they lost a process that they had reached: it may be restarting. With zero, they
+  /// also give up addresses that do not answer after a few seconds.
   public var reconnectionPatience: Duration
   /// DNS servers that resolve names in the profile: `address:port` each, at most 8. Empty for the system's servers.
   public var dnsServers: [String]

@@ -67,10 +67,10 @@ struct GlobalOptions: ParsableArguments {
   }
 
   var clientConfiguration: ClientConfiguration {
-    // Do not wait for a connection, so that the user learns at once if no process can be reached.
+    // The user learns at once if all processes refuse the connection.
     let timeout = Duration.milliseconds(Int64(self.timeout * 1000))
     return ClientConfiguration(
-      timeout: timeout, connectionPatience: .zero, reconnectionPatience: min(timeout, .seconds(10)),
+      timeout: timeout, connectionPatience: .zero, reconnectionPatience: timeout,
       dnsServers: Self.dnsServers, keepsReplacedFiles: true)
   }
 

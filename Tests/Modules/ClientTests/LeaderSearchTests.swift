@@ -57,6 +57,16 @@ struct LeaderSearchTests {
     #expect(self.search.nextCycling(in: self.directory) == self.c)
   }
 
+  @Test("A call that was sent before the leader was chosen does not undo that choice")
+  mutating func olderCall() throws {
+    let selection = self.directory.selectionCount
+    self.directory.preferLeader(try TreePath(parsing: "/node3"))
+    self.directory.served(self.a, sentAt: selection)
+    #expect(self.directory.current == self.c)
+    self.directory.served(self.a, sentAt: self.directory.selectionCount)
+    #expect(self.directory.current == self.a)
+  }
+
   @Test("The search starts at the profile's first process, and stays there until it fails")
   mutating func beginning() {
     #expect(self.next() == self.a)

@@ -92,6 +92,10 @@ final class MockCluster: Sendable {
     var sealed: SealedStore?
     /// Nil during an election.
     var leader: Int? = 0
+    /// Members that answer Stat although they do not lead.
+    var readingFollowers: Set<Int> = []
+    /// Members at which Stat waits, as if they had to catch up.
+    var lagging: Set<Int> = []
     /// The members that GetStatus lists.
     var listedMembers: [Int] = []
     var statusCallCount: Int = 0
@@ -199,6 +203,8 @@ final class MockCluster: Sendable {
       let stop = self.stop
       self.group.next().execute { stop.wait() }
     }
+
+    func thaw() { if self.isStopped.exchange(false, ordering: .relaxed) { self.stop.signal() } }
 
     /// Closes the port and all connections at once.
     ///
@@ -489,7 +495,12 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 
   func stat(request: Blocktree_V1_StatRequest, context: ServerContext) async throws -> Blocktree_V1_StatResponse {
     try self.cluster.requireHere(request.path)
-    try self.cluster.requireLeader(self.index)
+    while self.cluster.state.withLock({ $0.lagging.contains(self.index) }) {
+      try await Task.sleep(for: .milliseconds(20))
+    }
+    if !self.cluster.state.withLock({ $0.readingFollowers.contains(self.index) }) {
+      try self.cluster.requireLeader(self.index)
+    }
     let info = self.cluster.state.withLock { $0.infos[request.path] }
     return .with { $0.info = info ?? MockCluster.info(self.file(request.path)) }
   }

@@ -203,6 +203,21 @@ struct RecoverySurveyTests {
     }
   }
 
+  @Test("A member that may be running is not taken for lost")
+  func unknownLog() {
+    let errors: [(BlocktreeError.Code, BlocktreeError.Reason?)] = [
+      (.deadlineExceeded, nil), (.unauthenticated, .credentialRefused), (.unavailable, .notServing),
+      (.unavailable, .peerUnreachable), (.unimplemented, nil), (.failedPrecondition, .wrongMember),
+    ]
+    let members = errors.enumerated().map { number, error in
+      ClusterOverview.Member(
+        .with { $0.process = "/n\(number)" }, own: .failure(BlocktreeError(code: error.0, reason: error.1, message: ""))
+      )
+    }
+    let survey = RecoverySurvey(survivor: self.status(0, Log()), members: members, known: 1)
+    #expect(survey.processesWithUnknownLogs == ["/n0", "/n1", "/n2"])
+  }
+
   @Test("The only survivor of three members may recover, from the latest known incarnation")
   func alone() {
     let survey = self.survey([Log(), nil, nil])

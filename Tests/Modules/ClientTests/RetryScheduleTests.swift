@@ -93,6 +93,20 @@ struct RetryScheduleTests {
     #expect(schedule.delay(after: self.broken, wasSent: false, isRepeatable: true, now: later, using: &random) != nil)
   }
 
+  @Test("A transfer waits for the network for any number of rounds, but not after a round of refusals")
+  func outage() {
+    var random = SystemRandomNumberGenerator()
+    var schedule = RetrySchedule(timeout: nil, patience: .zero, now: self.now)
+    func retries(at second: Int, isSilent: Bool) -> Bool {
+      if isSilent { schedule.waitForNetwork(until: self.now + .seconds(120)) }
+      let now = self.now + .seconds(second)
+      return schedule.delay(after: self.broken, wasSent: false, isRepeatable: true, now: now, using: &random) != nil
+    }
+    #expect((0..<100).count { retries(at: $0, isSilent: true) } == 100)
+    #expect(!retries(at: 100, isSilent: false))
+    #expect(!retries(at: 120, isSilent: true))
+  }
+
   @Test("Without a deadline the number of attempts is limited")
   func bounded() {
     var random = SystemRandomNumberGenerator()

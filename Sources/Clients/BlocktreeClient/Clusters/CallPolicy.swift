@@ -6,6 +6,7 @@ package import Transport
 /// order in which an attempt uses them.
 package protocol CallPolicy {
   /// How long to wait for a new connection (nil for no limit), and whether a timeout marks the address as unresponsive.
+  /// Addresses that are dialled together share the sum of their limits.
   ///
   /// - Parameters:
   ///   - remaining: the time left for the call; nil for no limit.
@@ -31,16 +32,20 @@ package protocol CallPolicy {
 package struct CallProgress {
   package struct Attempt {
     package let start = ContinuousClock.now
+    let awakeStart: AwakeInstant = .now
     let suspension = AwakeTimeout()
     /// The address that is asked; nil if none is known.
     package var endpoint: ClusterEndpoints.Endpoint?
     var connection: NodeConnection?
+    /// ``ClusterEndpoints/selectionCount`` when the connection was chosen.
+    var selection: Int?
     /// Whether the request may have reached the process.
     package var wasSent = false
   }
 
   package var schedule: RetrySchedule
   package var search = LeaderSearch()
+  var dials: DialRace = DialRace()
   /// The current attempt; after the call, the last one.
   package var attempt = Attempt()
   /// Whether the call has given up because no process could be reached.

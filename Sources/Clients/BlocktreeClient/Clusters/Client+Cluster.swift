@@ -2,8 +2,6 @@
 
 public import BlocktreeSchema
 internal import GRPCCore
-internal import NIOPosix
-internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -48,7 +46,8 @@ public struct ClusterClient: Sendable {
 
   var core: ClientRouter { self.client.core }
 
-  /// Time limit to connect to one member and get its answer, when all members are asked.
+  /// Time limit to connect to a member on the loopback interface and get its answer. Other members get 15 seconds.
+  /// Both limits grow with the round trip to the cluster.
   public static let memberTimeout = Duration.seconds(2)
   /// The schema's limit for the members in one answer. An answer with more members is refused.
   private static let membersPerAnswerMax = 64
@@ -64,8 +63,8 @@ public struct ClusterClient: Sendable {
     return status
   }
 
-  /// Asks the first process that is reached, and then every member. A member that does not answer delays this by at
-  /// most ``memberTimeout``.
+  /// Asks the first process that is reached, and then every member. A member that does not answer delays this; see
+  /// ``memberTimeout``.
   ///
   /// - Throws: if no process answers.
   public func overview() async throws -> ClusterOverview {
@@ -193,83 +192,54 @@ public struct ClusterClient: Sendable {
     return known.max { rank($0) < rank($1) }
   }
 
-  /// Asks all members at the same time.
+  /// Asks all members at the same time, and gives each the whole ``timeout``.
   ///
   /// - Parameter first: a status that is already known. Its member is not asked.
   func ask(
     _ members: [Blocktree_V1_ClusterMember], knowing first: Blocktree_V1_ClusterServiceGetStatusResponse
   ) async -> [UInt64: Answer] {
     var answers: [UInt64: Answer] = [first.member: .success(first)]
-    await self.ask(members, into: &answers)
+    await self.ask(members, isThorough: true, into: &answers)
     return answers
   }
 
   /// Asks all members without an answer at the same time.
-  private func ask(_ members: [Blocktree_V1_ClusterMember], into answers: inout [UInt64: Answer]) async {
-    let dialer: Dialer
-    do throws(BlocktreeError) { dialer = try self.dialer() } catch {
-      for member in members where answers[member.member] == nil { answers[member.member] = .failure(error) }
-      return
-    }
+  private func ask(
+    _ members: [Blocktree_V1_ClusterMember], isThorough: Bool = false, into answers: inout [UInt64: Answer]
+  ) async {
     await withTaskGroup(of: (UInt64, Answer).self) { tasks in
       var asked = Set(answers.keys)
       for member in members where asked.insert(member.member).inserted {
-        tasks.addTask { (member.member, await self.ask(member, dialer)) }
+        tasks.addTask { (member.member, await self.ask(member, isThorough: isThorough)) }
       }
       for await (member, answer) in tasks { answers[member] = answer }
     }
   }
 
-  /// Opens separate connections, because the client's own connection leads to the process that serves it.
-  func dialer() throws(BlocktreeError) -> Dialer {
-    let profile = self.core.profile
-    let identity = profile.caller.map {
-      TransportSecurity.Identity(chain: $0.credential.chain, key: $0.keys.signing)
-    }
-    var limits = TransportLimits()
-    limits.connectTimeout = Self.memberTimeout
-    limits.handshakeTimeout = Self.memberTimeout
+  private func ask(_ member: Blocktree_V1_ClusterMember, isThorough: Bool) async -> Answer {
     do {
-      return Dialer(
-        try TransportSecurity(root: profile.root, identity: identity), group: MultiThreadedEventLoopGroup.singleton,
-        limits: limits)
-    } catch {
-      throw BlocktreeError(error)
-    }
-  }
-
-  private func ask(_ member: Blocktree_V1_ClusterMember, _ dialer: Dialer) async -> Answer {
-    let timeout = min(self.timeout ?? Self.memberTimeout, Self.memberTimeout)
-    let answer = try? await withTimeout(timeout) { await Self.ask(member, dialer, timeout: timeout) }
-    return answer ?? .failure(.deadlineExceeded)
-  }
-
-  private static func ask(_ member: Blocktree_V1_ClusterMember, _ dialer: Dialer, timeout: Duration) async -> Answer {
-    var error = BlocktreeError(
-      code: .unavailable, reason: .peerUnreachable, message: "No address of the process is known.", retry: .never)
-    guard let path = try? TreePath(parsing: member.process) else { return .failure(error) }
-    var options = CallOptions.defaults
-    options.timeout = timeout
-    for text in member.addresses.prefix(Self.addressesPerMemberMax) {
-      guard !Task.isCancelled, let address = try? NetworkAddress(parsing: text) else { continue }
-      do {
-        let status = try await dialer.withConnection(to: address, expecting: path) { connection in
-          try await connection.cluster.getStatus(.init(), options: options)
-        }
-        try Self.requireWellFormed(status)
-        // A process whose store was replaced is a different member.
-        guard status.member == member.member else {
-          throw BlocktreeError(
-            code: .failedPrecondition, reason: .wrongMember, message: "The process has another store now.",
-            metadata: ["member": "\(status.member)"])
-        }
-        return .success(status)
-      } catch let thrown {
-        guard let thrown = try? BlocktreeError(thrown: thrown) else { return .failure(.deadlineExceeded) }
-        error = thrown
+      let status: Blocktree_V1_ClusterServiceGetStatusResponse = try await self.status(
+        of: member, isThorough: isThorough)
+      // A process whose store was replaced is a different member.
+      guard status.member == member.member else {
+        throw BlocktreeError(
+          code: .failedPrecondition, reason: .wrongMember, message: "The process has another store now.",
+          metadata: ["member": "\(status.member)"])
       }
+      return .success(status)
+    } catch {
+      return .failure(error as? BlocktreeError ?? .deadlineExceeded)
     }
-    return .failure(error)
+  }
+
+  func status(
+    of member: Blocktree_V1_ClusterMember, isThorough: Bool
+  ) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
+    let status: Blocktree_V1_ClusterServiceGetStatusResponse = try await self.core.shared.members.call(
+      member, of: self.cluster, timeout: self.timeout, isThorough: isThorough
+    ) { try await $0.cluster.getStatus(.init()) }
+    try Self.requireWellFormed(status)
+    return status
   }
 }
 

@@ -82,8 +82,7 @@ extension Client {
     -> ExaminationResult
   {
     guard !addresses.isEmpty else { return .failure(.noAddress) }
-    let dialer: Dialer
-    do throws(BlocktreeError) { dialer = try self.cluster.dialer() } catch { return .failure(.other(error.message)) }
+    let dialer: Dialer = self.core.shared.plainDialer
     return await withTaskGroup(of: (Int, ExaminationResult)?.self) { tasks in
       for (index, address) in addresses.enumerated() {
         tasks.addTask { (index, await Self.dialAndExamine(path, address, dialer, limit)) }

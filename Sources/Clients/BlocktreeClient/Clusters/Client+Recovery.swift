@@ -56,6 +56,17 @@ public struct RecoverySurvey: Sendable {
     return objections
   }
 
+  /// The processes that may be running, but have not reported their logs: they hang, are busy, or refuse the caller.
+  /// Like ``objections``, they speak against the recovery.
+  public var processesWithUnknownLogs: [String] {
+    self.members.compactMap { member in
+      guard case .failure(let error) = member.own else { return nil }
+      let isAbsent: Bool = error.code == .unavailable && ![.notServing, .parentUnreachable].contains(error.reason)
+      let hasLostStore: Bool = error.isUnknownCall || error.reason == .wrongMember
+      return isAbsent || hasLostStore ? nil : member.member.process
+    }
+  }
+
   /// The process with the most complete log among those of the latest incarnation that answer. The survivor wins a tie.
   public var best: String {
     // `max` returns the first of equal elements, so the survivor comes first.
@@ -107,6 +118,8 @@ extension ClusterClient {
     let deadline = self.timeout.map { ContinuousClock.now + $0 }
     while true {
       do {
+        // Another member may have answered while the survivor was restarting.
+        self.cluster.processes.preferLeader(warrant.process)
         let status = try await self.status()
         if status.member == survey.survivor.member, status.incarnation == warrant.incarnation, status.role == .leader {
           // Save the warrant of the recovery, even if the user named the survivor by its address.

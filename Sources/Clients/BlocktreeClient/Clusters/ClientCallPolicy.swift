@@ -5,14 +5,19 @@ internal import Trust
 
 /// How a client's call waits for processes, finds further ones, and chooses the error to report.
 struct ClientCallPolicy: CallPolicy {
+  /// How long a client without any patience waits for a slow connection.
+  private static let impatientNetworkWait: Duration = .seconds(3)
+
   private let cluster: ClusterCaller
   private(set) var state: ClusterCallState
   /// Use DNS once per call. Processes that are not in the root directory are dropped, and DNS would return them again.
   private var hasFoundByDNS = false
-  /// Whether this round waits for the profile's only address, as if no others were known. Remembered addresses must
-  /// not make calls fail on a slow network.
-  private var dialsWithoutLimit: Bool = false
-  private var hasDialledWithoutLimit: Bool = false
+  /// When the call began to look for a connection; nil while it has one.
+  private var unconnectedSince: AwakeInstant?
+  /// Whether an address of this round may only be slow or cut off.
+  private var suspectsNetwork: Bool = false
+  /// Whether the last round has reached no process. Then there is no reason to leave a slow address early.
+  private var isInOutage: Bool = false
   /// The last error that did not refuse the caller's credential.
   private var lastNonRefusalError: BlocktreeError?
   /// Processes that do not know the call: how often each said so, and its last error.
@@ -26,28 +31,24 @@ struct ClientCallPolicy: CallPolicy {
   func dialLimit(
     for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
   ) -> (duration: Duration?, marksUnresponsive: Bool) {
-    let isUnlimited = self.dialsWithoutLimit && endpoint == self.onlyConfiguredEndpoint
-    let patience = isUnlimited ? nil : registry.dialTimeout(for: endpoint, isPatient: self.state.waitsForProcesses)
+    let patience: Duration? = registry.dialTimeout(for: endpoint, isPatient: self.state.waitsForProcesses).map {
+      self.isInOutage ? ClusterEndpoints.dialTimeout : $0
+    }
     // The configured timeout also limits connecting for a transfer, which has no timeout of its own.
     let limit = [patience, remaining ?? self.cluster.configuration.timeout].compactMap { $0 }.min()
     return (limit, patience == limit)
   }
 
-  /// The profile's only address of this cluster, if further ones are remembered.
-  private var onlyConfiguredEndpoint: ClusterEndpoints.Endpoint? {
-    guard self.cluster.shared.memory?.remembered.isEmpty == false else { return nil }
-    let own = self.cluster.shared.profile.startingPoints.filter { $0.path?.parent == self.cluster.home }
-    return own.count == 1 ? own.first : nil
-  }
-
   mutating func willSend(over connection: NodeConnection, _ schedule: inout RetrySchedule) {
     self.state.lastAskedProcess = connection.peer.path
+    (self.unconnectedSince, self.isInOutage) = (nil, false)
     self.allowReconnection(&schedule)
   }
 
   mutating func failure(from error: any Error, _ call: CallProgress) throws -> BlocktreeError {
     // After cancellation the attempt can fail with any error.
     try Task.checkCancellation()
+    if !call.attempt.wasSent { self.noteDialFailure(error, of: call.attempt) }
     var error = call.attempt.suspension.adjustedForSuspension(try BlocktreeError(thrown: error))
     if error.code == .deadlineExceeded, error.reason == nil, error.metadata.isEmpty {
       error = self.cluster.timeoutErrorWithAddress
@@ -69,14 +70,32 @@ struct ClientCallPolicy: CallPolicy {
     return error
   }
 
+  private mutating func noteDialFailure(_ error: any Error, of attempt: CallProgress.Attempt) {
+    self.unconnectedSince = self.unconnectedSince ?? attempt.awakeStart
+    guard let error = error as? ConnectionError else { return }
+    // A program that starts without a network learns of that at once.
+    if error.isTimeout || error.isNetworkDown && self.cluster.hasConnected { self.suspectsNetwork = true }
+  }
+
+  /// Lets the call continue after a round without a connection, unless all addresses have refused it.
+  private mutating func waitForNetworkIfSuspected(_ call: inout CallProgress) {
+    defer { self.suspectsNetwork = false }
+    guard self.suspectsNetwork, self.state.waitsForProcesses, !call.search.isCredentialRefused,
+      let start = self.unconnectedSince
+    else { return }
+    self.isInOutage = true
+    let configuration: ClientConfiguration = self.cluster.configuration
+    let end: AwakeInstant =
+      call.schedule.deadline ?? start + (configuration.timeout ?? RetrySchedule.defaultLeaderWaitTimeout)
+    call.schedule.waitForNetwork(
+      until: configuration.reconnectionPatience > .zero ? end : min(end, start + Self.impatientNetworkWait))
+  }
+
   mutating func findProcesses(after failure: inout BlocktreeError, _ call: inout CallProgress) async -> Bool {
     for process in self.cluster.shared.profileReloader?.addedProcesses ?? [] { self.cluster.learn(process) }
     if await self.findByDNS(after: &failure, call) { return true }
-    self.dialsWithoutLimit =
-      !self.hasDialledWithoutLimit && self.state.waitsForProcesses && self.state.lastAskedProcess == nil
-      && self.onlyConfiguredEndpoint != nil
-    self.hasDialledWithoutLimit = true
-    return self.dialsWithoutLimit
+    self.waitForNetworkIfSuspected(&call)
+    return false
   }
 
   private mutating func findByDNS(after failure: inout BlocktreeError, _ call: CallProgress) async -> Bool {
@@ -95,9 +114,7 @@ struct ClientCallPolicy: CallPolicy {
     if failure.reason == .credentialRefused, !call.search.isCredentialRefused {
       failure = self.lastNonRefusalError ?? failure
     }
-    guard call.attempt.wasSent, failure.isTransient, !failure.hadNoEffect, !self.state.mayHaveTakenEffect else {
-      return
-    }
+    guard call.attempt.wasSent, failure.isTransient, !failure.hadNoEffect else { return }
     self.state.mayHaveTakenEffect = true
     // Only this cluster knows whether the change was made, so wait for its processes.
     if self.state.isMutation { self.state.waitsForProcesses = true }

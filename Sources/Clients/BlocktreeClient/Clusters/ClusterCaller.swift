@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+internal import NIOCore
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport
@@ -13,6 +14,8 @@ final class ClusterCaller: Sendable {
   let shared: SharedClientState
   let processes: ProcessCaller
   let watchConnections: WatchConnections
+  let nearest: NearestMember
+  let lag: LagDetector
   private let smallOperationIDs = OperationIDs()
   /// Transfers of whole files take long. With ids of their own, a thousand small operations cannot overtake them: after
   /// that the process could no longer tell whether a transfer was done.
@@ -37,6 +40,14 @@ final class ClusterCaller: Sendable {
       shared.processSearchCache.drop(process: $0)
     }
     self.watchConnections = WatchConnections(self.processes, pool: shared.pool, isAnonymous: shared.isAnonymous)
+    self.lag = LagDetector(self.processes, pool: shared.pool)
+    self.nearest = NearestMember(
+      pool: shared.pool,
+      probe: DistanceProbe { address in
+        let channel: (any Channel)? = try? await shared.dialer.connectSocket(to: address)
+        channel?.close(promise: nil)
+        return channel != nil
+      })
   }
 
   var configuration: ClientConfiguration { self.shared.configuration }
@@ -45,7 +56,8 @@ final class ClusterCaller: Sendable {
 
   var home: TreePath { self.processes.home }
   var endpoints: [ClusterEndpoints.Endpoint] { self.processes.endpoints }
-  var openConnection: NodeConnection? { self.processes.openConnection }
+  var openConnection: NodeConnection? { self.processes.openConnection ?? self.nearest.openConnection }
+  var hasConnected: Bool { self.processes.hasConnected || self.nearest.hasConnected }
   var connectionToWatch: ProcessCaller.WatchedConnection? { self.processes.connectionToWatch }
   var hasCurrentProcessServed: Bool { self.processes.hasCurrentProcessServed }
   var timeoutErrorWithAddress: BlocktreeError { self.processes.timeoutErrorWithAddress }
@@ -94,6 +106,9 @@ final class ClusterCaller: Sendable {
       RetrySchedule(
         timeout: timeout, patience: clusterCallState.waitsForProcesses ? self.configuration.connectionPatience : .zero,
         electionPatience: self.configuration.timeout ?? RetrySchedule.defaultLeaderWaitTimeout, now: .now))
+    if clusterCallState.resumesTransfer, clusterCallState.waitsForProcesses {
+      call.schedule.extendUnreachableRetries(.now, patience: self.configuration.reconnectionPatience)
+    }
     var policy = ClientCallPolicy(self, clusterCallState)
     defer {
       clusterCallState = policy.state
@@ -195,6 +210,8 @@ enum OperationIDSequence {
 struct ClusterCallState {
   /// Whether to wait for unreachable processes, because the call cannot go to another cluster.
   var waitsForProcesses = true
+  /// Whether the call continues a transfer that has lost its process, which may be restarting.
+  var resumesTransfer: Bool = false
   /// Whether the call changes something.
   var isMutation = false
   /// Whether the call may have been carried out although it failed.

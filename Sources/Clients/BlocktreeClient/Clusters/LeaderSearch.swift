@@ -27,7 +27,7 @@ package struct LeaderSearch: Sendable {
   /// Processes that were unreachable or do not lead, in this round.
   private var asked: Set<Endpoint> = []
   private var declined: Set<TreePath> = []
-  private var anyDeclined = false
+  private(set) var anyDeclined = false
   /// How many of the tried processes refuse the caller's credential.
   private var credentialRefusalCount = 0
   private var leader: TreePath?
@@ -45,6 +45,12 @@ package struct LeaderSearch: Sendable {
     self.roundCount += 1
     self.resetRound()
     return self.candidate(in: registry)
+  }
+
+  /// The addresses that may be dialled together: those of the named leader, or else all that this round has not tried.
+  func candidates(in registry: ClusterEndpoints) -> [Endpoint] {
+    let named: [Endpoint] = (self.leader.map(registry.endpoints) ?? []).filter { self.isUntried($0, in: registry) }
+    return named.isEmpty ? registry.endpointsInOrder.filter { self.isUntried($0, in: registry) } : named
   }
 
   /// Records that a process cannot serve the call now, for example because it could not be reached.

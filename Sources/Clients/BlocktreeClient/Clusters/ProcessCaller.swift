@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
-internal import Support
 private import Synchronization
 package import Transport
 package import Trust
@@ -79,7 +78,7 @@ package final class ProcessCaller: Sendable {
         call.attempt.wasSent = true
         policy.willSend(over: connection, &call.schedule)
         let result = try await body(connection, options)
-        self.state.withLock { $0.registry.served(place) }
+        self.state.withLock { $0.registry.served(place, sentAt: call.attempt.selection) }
         return result
       } catch {
         failure = try policy.failure(from: error, call)
@@ -94,7 +93,8 @@ package final class ProcessCaller: Sendable {
         let delay = call.schedule.delay(
           after: failure, wasSent: wasSent, isRepeatable: isRepeatable(), pause: pause, now: .now, using: &random)
         guard let delay else {
-          call.isUnreachable = isOutage && failure.code != .deadlineExceeded
+          // The deadline can come in the middle of a round.
+          call.isUnreachable = !wasSent && !call.search.anyDeclined && failure.code != .deadlineExceeded
           throw failure
         }
         if delay > .zero { try await Task.sleep(for: delay) }
@@ -110,6 +110,7 @@ package final class ProcessCaller: Sendable {
     let (next, last) = self.state.withLock { state in
       let place = call.search.nextCycling(in: state.registry)
       state.lastAskedEndpoint = place ?? state.lastAskedEndpoint
+      call.attempt.selection = state.registry.selectionCount
       return (place, state.connection?.place == place ? state.connection?.connection : nil)
     }
     guard let place = next else {
@@ -119,30 +120,50 @@ package final class ProcessCaller: Sendable {
     }
     call.attempt.endpoint = place
     if let last, last.isUsable { return (place, last) }
-    return (place, try await self.dial(place, remaining: call.schedule.remaining(.now), policy))
+    let (reached, connection): (ClusterEndpoints.Endpoint, NodeConnection) = try await self.dial(place, &call, policy)
+    try self.adopt(connection, at: reached)
+    call.attempt.selection = self.state.withLock { $0.registry.selectionCount }
+    return (reached, connection)
   }
 
-  /// Gets a connection from the pool, within a time limit. After that, the pool continues to connect for later calls.
+  /// Dials `first`, and further addresses if that takes long. The first dial that ends becomes the call's attempt.
+  /// After the time limit, the pool continues to connect for later attempts.
   private func dial(
-    _ place: ClusterEndpoints.Endpoint, remaining: Duration?, _ policy: some CallPolicy
-  ) async throws -> NodeConnection {
+    _ first: ClusterEndpoints.Endpoint, _ call: inout CallProgress, _ policy: some CallPolicy
+  ) async throws -> (ClusterEndpoints.Endpoint, NodeConnection) {
     let (registry, isAfterTimeout) = self.state.withLock { ($0.registry, $0.isAfterTimeout) }
-    let limit = policy.dialLimit(for: place, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
-    let start = ContinuousClock.now
-    var reached: TreePath?
-    defer { self.memory?.noteDial(place.address, in: self.home, reaching: reached, after: .now - start) }
-    let connection: NodeConnection
-    do {
-      connection = try await withTimeout(limit.duration) {
-        try await self.pool.connection(to: place.address, expecting: place.path)
-      }
-    } catch is TimeoutError {
-      if limit.marksUnresponsive { self.markUnresponsive(place) }
-      throw BlocktreeError(
-        code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(place.address): no answer in time",
-        metadata: ["address": "\(place.address)"], retry: .elsewhere)
+    let places: [ClusterEndpoints.Endpoint] = [first] + call.search.candidates(in: registry).filter { $0 != first }
+    let remaining: Duration? = call.schedule.remaining(.now)
+    let limits: [(duration: Duration?, marksUnresponsive: Bool)] = places.map {
+      policy.dialLimit(for: $0, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
     }
-    reached = connection.peer.path
+    let durations: [Duration] = limits.compactMap(\.duration)
+    let sum: Duration = durations.reduce(.zero, +)
+    call.dials.slow.formUnion(registry.unresponsiveEndpoints)
+    let outcome: DialRace.Outcome? = try await call.dials.firstOutcome(
+      of: places, in: self.pool, within: durations.count < limits.count ? remaining : min(sum, remaining ?? sum))
+    guard let (place, result) = outcome else {
+      for (place, limit) in zip(places, limits) {
+        if limit.marksUnresponsive { self.noteSlowDial(place) }
+        _ = call.search.connectionFailed(place, in: registry)
+      }
+      throw ConnectionError.unreachable(first.address, "no answer in time")
+    }
+    call.attempt.endpoint = place
+    self.state.withLock { $0.lastAskedEndpoint = place }
+    let connection: NodeConnection = try result.get()
+    for overtaken in places.prefix(while: { $0 != place }) { self.noteSlowDial(overtaken) }
+    return (place, connection)
+  }
+
+  private func noteSlowDial(_ place: ClusterEndpoints.Endpoint) {
+    self.markUnresponsive(place)
+    self.memory?.noteDial(place.address, in: self.home, reaching: nil)
+  }
+
+  /// Records a new connection. Throws if its process belongs to another cluster.
+  private func adopt(_ connection: NodeConnection, at place: ClusterEndpoints.Endpoint) throws(BlocktreeError) {
+    defer { self.memory?.noteDial(place.address, in: self.home, reaching: connection.peer.path) }
     let home = connection.peer.path.parent ?? .root
     let belongs = self.state.withLock { state in
       if !state.isHomeConfirmed {
@@ -164,7 +185,6 @@ package final class ProcessCaller: Sendable {
         message: "\(place.address) is \(connection.peer.path), which is not in \(self.home)",
         metadata: ["address": "\(place.address)"], retry: .elsewhere)
     }
-    return connection
   }
 
   /// Records what a failed attempt tells about the process, and returns the pause before the next one.
@@ -187,7 +207,7 @@ package final class ProcessCaller: Sendable {
           ? search.refusedCredential(place, in: state.registry)
           : search.connectionFailed(place, in: state.registry)
       }
-      if error.reason != nil { state.registry.served(place) }
+      if error.reason != nil { state.registry.served(place, sentAt: attempt.selection) }
       return .outage
     }
   }
@@ -237,6 +257,14 @@ package final class ProcessCaller: Sendable {
 
   /// Sends further calls to the leader, even reads that another process has been serving.
   func preferLeader(_ process: TreePath) { self.state.withLock { $0.registry.preferLeader(process) } }
+
+  /// Sends further calls to an address that has just answered.
+  func prefer(_ place: ClusterEndpoints.Endpoint) { self.state.withLock { $0.registry.served(place) } }
+
+  var spansMachines: Bool { self.state.withLock { $0.registry.spansMachines } }
+
+  /// Whether a process was ever reached.
+  var hasConnected: Bool { self.state.withLock { $0.connection != nil } }
 
   /// Adds a process, if it belongs to this directory.
   func learn(_ hint: KnownProcess) {

@@ -117,12 +117,18 @@ struct FileReadStream {
 
   private func fetch(_ request: Blocktree_V1_ReadRequest) async throws -> (pieces: [Data], byteCount: UInt64) {
     let (core, info) = (self.client.core, self.info)
-    return try await core.performRouted(request.path, timeout: self.client.timeout, isMutation: false) { attempt in
+    let timeout: Duration? = self.client.timeout
+    return try await core.performRouted(request.path, timeout: nil, isMutation: false) { attempt in
       var request = request
       request.path = attempt.path
       let message = request
-      return try await attempt.call { connection, options in
-        try await connection.withStallTimeout(options) { try await Self.fetch(message, of: info, connection, $0) }
+      attempt.clusterCallState.resumesTransfer = true
+      return try await ClusterRead.perform(in: &attempt) { connection, options, _ in
+        var options: CallOptions = options
+        options.timeout = timeout
+        return try await connection.withStallTimeout(options) {
+          try await Self.fetch(message, of: info, connection, $0)
+        }
       }
     }
   }
@@ -223,9 +229,10 @@ extension Client {
         // `body` cannot run twice, not even after a redirect to another cluster.
         guard !hasBegun.isSet else { throw BlocktreeError.malformedAnswer("info") }
         let cluster = attempt.cluster
-        return try await attempt.call(isReplayable: { !hasBegun.isSet }) { connection, options in
+        return try await ClusterRead.perform(in: &attempt) { connection, options, delivery in
           try await connection.filesystem.read(message, options: options) { response in
             let parts = try await FileReadStream(response, to: message, of: cluster, over: connection, self)
+            try delivery.begin()
             hasBegun.set()
             do {
               return try await body(parts)

@@ -288,12 +288,12 @@ extension Client {
     // Reuse any open connection to the process, even if it was opened differently or the addresses have changed.
     let open = self.core.shared.pool.connections.first { $0.peer.path == path && $0.isUsable }
     if let open { return open }
-    for address in process.addresses.compactMap({ try? NetworkAddress(parsing: $0) }) {
-      do { return try await self.core.shared.pool.connection(to: address, expecting: path) } catch {
-        try Task.checkCancellation()
-      }
+    let endpoints: [Profile.StartingPoint] = Profile.StartingPoint.all(
+      of: path, published: process.addresses, known: self.core.clusters.flatMap(\.endpoints))
+    do { return try await DialRace.connect(toAnyOf: endpoints, in: self.core.shared.pool).connection } catch {
+      try Task.checkCancellation()
+      return nil
     }
-    return nil
   }
 
   // MARK: Hosting

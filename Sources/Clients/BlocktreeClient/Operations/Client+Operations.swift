@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
 internal import GRPCCore
 internal import Transport
 
@@ -9,7 +10,10 @@ extension Client {
     let batches: Bool = self.batchesOperations && self.core.configuration.traceparent == nil
     let streams: SharedFileOperationStreams? = batches ? self.core.shared.fileOperationStreams : nil
     return try await self.core.performRouted(request, timeout: self.timeout) { request, attempt in
-      try await Self.perform(request, in: &attempt, streams)
+      guard request.suitsAnyMember else { return try await Self.perform(request, in: &attempt, streams) }
+      return try await ClusterRead.perform(in: &attempt) { connection, options, _ in
+        FileResponse(result: try await request.send(over: connection, options, streams))
+      }
     }
   }
 
@@ -34,6 +38,12 @@ extension Client {
 }
 
 extension FileRequest {
+  /// Whether all members give the same answer. Only the leader grants leases, and each member has its own disk.
+  fileprivate var suitsAnyMember: Bool {
+    guard !self.call.isMutation, !(self.call is Blocktree_V1_StatFilesystemRequest) else { return false }
+    return (self.call as? Blocktree_V1_ListRequest)?.hasLease != true
+  }
+
   fileprivate func send(
     over connection: NodeConnection, _ options: CallOptions, _ streams: SharedFileOperationStreams?
   ) async throws -> FileMessage.Outcome {

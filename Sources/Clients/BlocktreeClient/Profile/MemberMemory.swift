@@ -25,8 +25,6 @@ package final class MemberMemory: Sendable {
   private static let checkIntervalSeconds: Int64 = 60
   /// How long a silent address is tried last.
   private static let silenceSeconds: Int64 = 86_400
-  /// A failed attempt to connect marks an address as silent if it took this long.
-  private static let silentDialMin: Duration = .milliseconds(900)
   /// The profile may be in a mounted folder that needs this client.
   private static let saveTimeout: Duration = .seconds(2)
 
@@ -85,17 +83,13 @@ package final class MemberMemory: Sendable {
 
   /// Notes the outcome of an attempt to connect to a process of a directory.
   ///
-  /// - Parameter process: the process that has proved its path; nil after a failure.
-  func noteDial(
-    _ address: NetworkAddress, in directory: TreePath, reaching process: TreePath?, after duration: Duration
-  ) {
+  /// - Parameter process: the process that has proved its path; nil if the client has waited in vain.
+  func noteDial(_ address: NetworkAddress, in directory: TreePath, reaching process: TreePath?) {
     guard self.directories.contains(directory) else { return }
     let text = "\(address)"
     self.state.withLock { state in
       guard let process else {
-        if duration >= Self.silentDialMin, state.content.silent[text] == nil,
-          state.content.silent.count < MemberFile.countMax
-        {
+        if state.content.silent[text] == nil, state.content.silent.count < MemberFile.countMax {
           state.content.silent[text] = Timestamp.now.seconds
         }
         return

@@ -52,7 +52,7 @@ extension ClusterCaller {
     over connection: NodeConnection, within timeout: Duration? = nil
   ) async -> MemberListSchedule.Outcome {
     var options = CallOptions.defaults
-    options.timeout = timeout ?? Self.memberListReadTimeout
+    options.timeout = await connection.patience(timeout ?? Self.memberListReadTimeout)
     let cluster = Blocktree_V1_ClusterService.Client(wrapping: connection.client)
     let members: [Blocktree_V1_ClusterMember]
     do {

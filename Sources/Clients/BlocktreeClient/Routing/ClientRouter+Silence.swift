@@ -83,8 +83,9 @@ extension ClientRouter {
 }
 
 extension ClusterCaller {
-  /// Time limit for a health check while calls are waiting. Long enough for a process that is only busy.
-  fileprivate static var probeTimeout: Duration { .seconds(3) }
+  /// Time limit for a health check while calls are waiting. Long enough for a process that is only busy. The
+  /// connection adds time for its round trips.
+  static var probeTimeout: Duration { .seconds(3) }
 
   /// The time between health checks during a call that may take any time to answer, such as a watch.
   private static var healthCheckInterval: Duration { .seconds(5) }
@@ -156,7 +157,7 @@ extension NodeConnection {
 
   fileprivate func isAlive(within patience: Duration) async -> Bool {
     var options = CallOptions.defaults
-    options.timeout = patience
+    options.timeout = await self.patience(patience)
     let health = Grpc_Health_V1_Health.Client(wrapping: self.client)
     do {
       _ = try await health.check(.init(), options: options)

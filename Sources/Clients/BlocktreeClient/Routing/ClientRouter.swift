@@ -104,6 +104,7 @@ final class ClientRouter: Sendable {
       group.addTask { await self.shared.fileOperationStreams.run() }
       group.addTask { await self.shared.largeCalls.run() }
       group.addTask { await self.shared.leaseRenewer.run() }
+      group.addTask { await self.shared.members.run() }
       if let bootstrap = self.shared.dnsBootstrap { group.addTask { await bootstrap.run() } }
       if let broker = self.shared.broker { group.addTask { await broker.run() } }
       await self.shared.pool.run()
@@ -115,6 +116,7 @@ final class ClientRouter: Sendable {
   func beginGracefulShutdown() {
     // Connections close only after their streams, so end these first.
     self.shared.fileOperationStreams.refuseNewOperations()
+    self.shared.members.pool.beginGracefulShutdown()
     self.shared.pool.beginGracefulShutdown()
   }
 

@@ -24,9 +24,13 @@ package struct ClusterEndpoints: Sendable {
   private var profileEndpointCount: Int
   /// The processes that answered at addresses for which the profile names none.
   private var discoveredProcessPaths: [Endpoint: TreePath] = [:]
-  private var unresponsiveEndpoints: Set<Endpoint> = []
+  private(set) var unresponsiveEndpoints: Set<Endpoint> = []
   /// The address to try first: the last one that served, or the next one after a failure. Nil if none is known.
-  package private(set) var current: Endpoint?
+  package private(set) var current: Endpoint? {
+    didSet { if self.current != oldValue { self.selectionCount += 1 } }
+  }
+  /// Incremented when ``current`` changes.
+  package private(set) var selectionCount: Int = 0
   /// Whether ``current`` has served a call since it was selected.
   package private(set) var hasCurrentServed = false
   /// Incremented when another process serves a call than before. Running searches then restart at that process.
@@ -43,6 +47,9 @@ package struct ClusterEndpoints: Sendable {
     guard let current, let index = self.endpoints.firstIndex(of: current) else { return self.endpoints }
     return Array(self.endpoints[index...] + self.endpoints[..<index])
   }
+
+  /// Whether several addresses are known, and not all of them are loopback addresses.
+  var spansMachines: Bool { self.endpoints.count > 1 && !self.endpoints.allSatisfy(\.address.isLoopback) }
 
   /// The process at an address, if known.
   package func processPath(of place: Endpoint) -> TreePath? { place.path ?? self.discoveredProcessPaths[place] }
@@ -64,7 +71,10 @@ package struct ClusterEndpoints: Sendable {
   }
 
   /// Notes that a process has answered a call, with a result or an error of its own.
-  package mutating func served(_ place: Endpoint) {
+  ///
+  /// - Parameter selection: ``selectionCount`` when the call was sent. An older call does not undo a later choice.
+  package mutating func served(_ place: Endpoint, sentAt selection: Int? = nil) {
+    if let selection, selection != self.selectionCount, self.current != place { return }
     guard !self.hasCurrentServed || self.current != place else { return }
     // The address may have been removed since the call began.
     guard self.endpoints.contains(place) else { return }
@@ -75,8 +85,9 @@ package struct ClusterEndpoints: Sendable {
 
   /// Notes that a process is serving a long call that only the leader accepts. Other calls then go there, too.
   package mutating func preferLeader(_ process: TreePath) {
+    let places: [Endpoint] = self.endpoints(of: process)
     guard self.current.flatMap(self.processPath) != process,
-      let place = self.endpoints(of: process).first(where: { !self.unresponsiveEndpoints.contains($0) })
+      let place = places.first(where: { !self.unresponsiveEndpoints.contains($0) }) ?? places.first
     else { return }
     self.served(place)
   }
@@ -172,6 +183,17 @@ package struct ClusterEndpoints: Sendable {
     let place = self.endpoints.remove(at: index)
     self.unresponsiveEndpoints.remove(place)
     self.discoveredProcessPaths[place] = nil
+  }
+}
+
+extension Profile.StartingPoint {
+  /// The published addresses of a process, and then those that only the client knows, such as a forwarded port.
+  static func all(of process: TreePath, published: [String], known: [Self]) -> [Self] {
+    let own: [Self] = published.prefix(ClusterClient.addressesPerMemberMax).compactMap { text in
+      (try? NetworkAddress(parsing: text)).map { Self(path: process, address: $0) }
+    }
+    var seen: Set<Self> = []
+    return (own + known).filter { $0.path == process && seen.insert($0).inserted }
   }
 }
 

@@ -10,7 +10,7 @@ package struct RetrySchedule: Sendable {
   package static let initialDelay: Duration = .milliseconds(50)
   package static let maxDelay: Duration = .seconds(2)
   /// The maximum number of attempts of a call without a deadline. An attempt does not count if another process can be
-  /// tried at once. Waiting for a leader, or for a directory that is being moved, has its own limit.
+  /// tried at once. Waiting for a connection, a leader, or a directory that is being moved has its own limit.
   package static let attemptsWithoutDeadlineMax = 10
   /// First pause while a cluster has no leader; doubles with each round.
   package static let initialElectionDelay: Duration = .milliseconds(10)
@@ -26,6 +26,11 @@ package struct RetrySchedule: Sendable {
   package private(set) var unreachableRetryEnd: Instant
   private let leaderWaitTimeout: Duration
   private var failureCount = 0
+  /// The rounds in which no process was reached, since the last request was sent.
+  private var unreachedRoundCount: Int = 0
+  private var hasSentInRound: Bool = false
+  /// Replaces an earlier ``unreachableRetryEnd``, only for this round.
+  private var outageEnd: Instant?
   /// When the cluster was first found without a leader.
   private var leaderlessSince: Instant?
   /// When changes were first refused because the directory is being moved.
@@ -48,6 +53,10 @@ package struct RetrySchedule: Sendable {
     self.unreachableRetryEnd = max(self.unreachableRetryEnd, now + patience)
   }
 
+  /// Notes that an address of this round may only be slow or cut off. If no process is reached, the next round begins
+  /// soon, unless `end` has passed.
+  package mutating func waitForNetwork(until end: Instant) { self.outageEnd = end }
+
   /// The time left for the next attempt; nil for no limit. Zero or negative after the deadline.
   package func remaining(_ now: Instant) -> Duration? { self.deadline.map { $0 - now } }
 
@@ -61,6 +70,7 @@ package struct RetrySchedule: Sendable {
     after error: BlocktreeError, wasSent: Bool, isRepeatable: Bool, pause: LeaderSearch.Pause = .outage, now: Instant,
     using random: inout some RandomNumberGenerator
   ) -> Duration? {
+    if wasSent { (self.hasSentInRound, self.unreachedRoundCount) = (true, 0) }
     // Nothing was sent, and there is another process to try at once.
     if !wasSent, pause == .none { return self.isInTime(now) ? .zero : nil }
     // Waiting does not help if a process does not know the call, but another process may know it.
@@ -82,7 +92,16 @@ package struct RetrySchedule: Sendable {
     case .outage:
       // All processes were tried, and none of them can reach the parent cluster.
       if error.reason == .parentUnreachable { return nil }
-      if !wasSent, now >= self.unreachableRetryEnd { return nil }
+      defer { (self.hasSentInRound, self.outageEnd) = (false, nil) }
+      let waitsForNetwork: Bool = self.outageEnd.map { now < $0 } ?? false
+      if !wasSent, !waitsForNetwork, now >= self.unreachableRetryEnd { return nil }
+      guard self.hasSentInRound else {
+        self.unreachedRoundCount += 1
+        // A slow dial can succeed at any moment. The pool limits how often an address is dialled.
+        let step: Duration = Self.backoff(after: waitsForNetwork ? 1 : self.unreachedRoundCount)
+        delay = max(step * Double.random(in: 0.5...1, using: &random), error.retryDelay ?? .zero)
+        break
+      }
       self.failureCount += 1
       if error.reason == .generationFrozen {
         let since = self.directoryDrainingSince ?? now
@@ -93,10 +112,14 @@ package struct RetrySchedule: Sendable {
       } else if self.deadline == nil, self.failureCount >= Self.attemptsWithoutDeadlineMax {
         return nil
       }
-      let step = min(Self.initialDelay * (1 << min(self.failureCount - 1, 16)), Self.maxDelay)
+      let step: Duration = Self.backoff(after: self.failureCount)
       delay = max(step * Double.random(in: 0.5...1, using: &random), error.retryDelay ?? .zero)
     }
     return self.isInTime(now + delay) ? delay : nil
+  }
+
+  private static func backoff(after failureCount: Int) -> Duration {
+    min(Self.initialDelay * (1 << min(failureCount - 1, 16)), Self.maxDelay)
   }
 
   private func isInTime(_ instant: Instant) -> Bool { self.deadline.map { instant < $0 } ?? true }

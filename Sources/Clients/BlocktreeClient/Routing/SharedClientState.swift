@@ -31,6 +31,9 @@ final class SharedClientState: Sendable {
   let broker: LinkBroker?
   /// Finds the processes that `broker` asks for help.
   let helperFinder: ConnectionHelperFinder
+  let members: MemberCaller
+  /// Connects only directly, and accepts answers from all incarnations.
+  let plainDialer: Dialer
   let links = LinkStatusRegistry()
   let leaseRenewer = FileLeaseRenewer()
   /// Streams for operations on open files.
@@ -74,16 +77,25 @@ final class SharedClientState: Sendable {
     self.incarnations = incarnations
     let (links, helpers) = (self.links, ConnectionHelperFinder())
     self.helperFinder = helpers
-    let broker = identity.map { identity in
-      LinkBroker(
-        identity, dialer: Dialer(security, group: eventLoop, limits: limits, links: links),
-        nowMilliseconds: { UInt64(clamping: Timestamp.now.nanoseconds / 1_000_000) },
-        helpers: { helpers.helpers(for: $0) })
+    func makeBroker(_ linkLimits: LinkLimits, helpers: @escaping LinkBroker.FindHelpers) -> LinkBroker? {
+      identity.map { identity in
+        LinkBroker(
+          identity, dialer: Dialer(security, group: eventLoop, limits: limits, links: links), limits: linkLimits,
+          nowMilliseconds: { UInt64(clamping: Timestamp.now.nanoseconds / 1_000_000) }, helpers: helpers)
+      }
+    }
+    let broker: LinkBroker? = makeBroker(LinkLimits()) { helpers.helpers(for: $0) }
+    // Other calls must not use replaced addresses, because the user may have named a restored copy of the domain.
+    let memberBroker: LinkBroker? = makeBroker(MemberCaller.linkLimits) { member in
+      let replaced: [Profile.StartingPoint] = await MemberCaller.replacedStartingPoints(of: profile)
+      return helpers.helpers(for: member)
+        + replaced.filter { $0.path != member }.map { LinkBroker.Helper(path: $0.path, addresses: [$0.address]) }
     }
     self.broker = broker
     let reloader = ProfileReloader(profile) { identity in
       guard (try? security.replaceIdentity(identity)) != nil else { return }
       broker?.replaceIdentity(identity)
+      memberBroker?.replaceIdentity(identity)
     }
     self.profileReloader = reloader
     let calls = OutgoingTrace(configuration.traceparent)
@@ -100,6 +112,11 @@ final class SharedClientState: Sendable {
     }
     self.pool = ConnectionPool(dialer(broker), preparing: { await reloader?.reloadIfDue() })
     self.dialer = dialer(nil)
+    self.plainDialer = Dialer(security, group: eventLoop, limits: limits)
+    self.members = MemberCaller(
+      pool: ConnectionPool(
+        Dialer(security, group: eventLoop, limits: limits, broker: memberBroker),
+        preparing: { await reloader?.reloadIfDue() }), broker: memberBroker, profile: profile)
     self.largeCalls = LargeCallScheduler(self.dialer)
   }
 

@@ -37,7 +37,8 @@ struct StaleConnectionSweep: Sendable {
   /// Whether this machine now reaches the other end from another address.
   private func usesFormerAddress(_ connection: NodeConnection) async -> Bool {
     guard let remote = connection.remoteAddress, let former = connection.localAddress,
-      let channel = try? await self.shared.dialer.connectSocket(to: remote, timeout: Self.probeTimeout)
+      let channel = try? await self.shared.dialer.connectSocket(
+        to: remote, timeout: connection.patience(Self.probeTimeout))
     else { return false }
     defer { channel.close(promise: nil) }
     return channel.localAddress?.ipAddress.map { $0 != former.host } ?? false

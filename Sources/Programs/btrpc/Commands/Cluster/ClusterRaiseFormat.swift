@@ -53,7 +53,7 @@ struct ClusterRaiseFormat: ClientCommand {
     } catch let error as BlocktreeError {
       throw Self.explained(error)
     }
-    cluster.timeout = ClusterClient.memberTimeout
+    cluster.timeout = Self.confirmationTimeout
     let unconfirmed = try await Self.waitForMembers(toApply: level, within: Self.confirmationTimeout, cluster.overview)
     if self.options.json { return try JSONOutput.print(Raised(formatLevel: level, unconfirmedProcesses: unconfirmed)) }
     try CommandOutput.printLine("the cluster has format level \(level)")

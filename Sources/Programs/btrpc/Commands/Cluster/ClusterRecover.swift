@@ -126,7 +126,9 @@ struct RecoveryTable {
       }
       return row
     }
-    self.objections = survey.objections.map(Self.sentence)
+    self.objections =
+      survey.objections.map(Self.sentence)
+      + survey.processesWithUnknownLogs.map { "\($0) may be running, and its log is unknown" }
   }
 
   private static func sentence(_ objection: RecoverySurvey.Objection) -> String {

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Support
+private import Synchronization
+internal import Transport
+internal import Trust
+
+/// Chooses the member of a cluster that serves reads, if one is much nearer than the process that serves other calls.
+final class NearestMember: Sendable {
+  typealias Endpoint = ClusterEndpoints.Endpoint
+
+  private struct State {
+    /// The address with which the other ones were last compared, and when.
+    var comparison: (usual: Endpoint, time: ContinuousClock.Instant)?
+    var choice: (endpoint: Endpoint, connection: NodeConnection)?
+    var hasConnected: Bool = false
+    /// Processes that lag or have failed, and since when.
+    var avoided: [TreePath: ContinuousClock.Instant] = [:]
+  }
+
+  /// How long a choice holds, and how long a process is avoided.
+  private static let lifetime: Duration = .seconds(60)
+  /// A near process that needs longer for a connection hangs.
+  private static let dialTimeout: Duration = .seconds(1)
+
+  private let pool: ConnectionPool
+  private let probe: DistanceProbe
+  private let state: Mutex<State> = Mutex(State())
+
+  init(pool: ConnectionPool, probe: DistanceProbe) {
+    self.pool = pool
+    self.probe = probe
+  }
+
+  var openConnection: NodeConnection? {
+    self.state.withLock { $0.choice.flatMap { $0.connection.isUsable ? $0.connection : nil } }
+  }
+
+  /// Whether a member was ever chosen.
+  var hasConnected: Bool { self.state.withLock { $0.hasConnected } }
+
+  /// The connection for reads; nil if they go the same way as other calls.
+  ///
+  /// - Parameter endpoints: the known addresses, beginning with the one for other calls.
+  func connection(among endpoints: [Endpoint], now: ContinuousClock.Instant) async -> NodeConnection? {
+    guard let usual = endpoints.first else { return nil }
+    let candidates: [Endpoint] = self.state.withLock { state in
+      if let chosen = state.choice?.endpoint, !endpoints.dropFirst().contains(chosen) { state.choice = nil }
+      if state.choice?.connection.isUsable == false { (state.choice, state.comparison) = (nil, nil) }
+      if let last = state.comparison, last.usual == usual, now - last.time < Self.lifetime { return [] }
+      state.comparison = (usual, now)
+      state.avoided = state.avoided.filter { now - $0.value < Self.lifetime }
+      return endpoints.dropFirst().filter { $0.path.map { state.avoided[$0] == nil } ?? false }
+    }
+    if !candidates.isEmpty {
+      let choice: (Endpoint, NodeConnection)? = try? await self.choose(from: candidates, insteadOf: usual)
+      self.state.withLock { ($0.choice, $0.hasConnected) = (choice, $0.hasConnected || choice != nil) }
+    }
+    return self.openConnection
+  }
+
+  private func choose(from others: [Endpoint], insteadOf usual: Endpoint) async throws -> (Endpoint, NodeConnection)? {
+    // Connect meanwhile, so that the comparison costs no time if it finds nothing.
+    async let _ = self.pool.connection(to: usual.address, expecting: usual.path)
+    guard let near = try await self.probe.nearest(of: others, insteadOf: usual) else { return nil }
+    return try await withTimeout(Self.dialTimeout) {
+      (near, try await self.pool.connection(to: near.address, expecting: near.path))
+    }
+  }
+
+  /// Stops choosing a process for a while.
+  func avoid(_ process: TreePath, now: ContinuousClock.Instant) {
+    self.state.withLock { state in
+      state.avoided[process] = now
+      if state.choice?.endpoint.path == process { (state.choice, state.comparison) = (nil, nil) }
+    }
+  }
+}

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeSchema
+import GRPCCore
+import SwiftProtobuf
+import Synchronization
+import TestDomains
+import TestSupport
+import Testing
+import Transport
+import Trust
+
+@testable import BlocktreeClient
+
+@Suite("Slow and distant members", .timeLimit(.minutes(5)))
+struct DistanceTests {
+  /// Like `btrpc`. A call that waits for this timeout fails its test.
+  private let configuration = ClientConfiguration(timeout: .seconds(3_600), connectionPatience: .zero)
+
+  @Test("A transfer waits for addresses that are all slow")
+  func slow() async throws {
+    try await MockCluster.run(2) { cluster in
+      cluster.state.withLock { $0.files["/file"] = .init(inode: 9, bytes: [7]) }
+      for member in cluster.members { member.freeze() }
+      try await cluster.withClient(knowing: [0, 1], configuration: self.configuration) { client in
+        async let file = client.readAll("/file")
+        try await eventually("the first round is over") {
+          MemberFile.read(in: client.profile.directory)?.content.silent.count == 2
+        }
+        for member in cluster.members { member.thaw() }
+        let bytes = try await file.bytes
+        #expect(bytes == [7])
+      }
+    }
+  }
+
+  @Test("A call does not wait for addresses that all refuse it")
+  func refused() async throws {
+    let ports = try [SilentPort(accepts: false), SilentPort(accepts: false)]
+    let profile = try Profile(
+      anonymousWithRoot: TestDomain().authority.root.pemRepresentation,
+      processes: [.init(path: "/node1", addresses: ports.map { "\($0.address)" })])
+    let error = await #expect(throws: BlocktreeError.self) {
+      try await withClient(profile, configuration: self.configuration) { try await $0.stat("/") }
+    }
+    withExtendedLifetime(ports) { #expect(error?.reason == .peerUnreachable) }
+  }
+
+  @Test("The cause of a failed dial survives the pool and the broker")
+  func causes() throws {
+    let address = try NetworkAddress(parsing: "127.0.0.1:1")
+    func error(_ own: String, helper: any Error = ConnectionError.closed) -> ConnectionError {
+      let text = "\(own); through other processes: \(StatusDetails(describing: helper).message)"
+      return .backingOff(retryAfter: .zero, "\(ConnectionError.unreachable(address, text))")
+    }
+    #expect(error("no answer in time").isTimeout && !error("no answer in time").showsRunningProcess)
+    #expect(error("Network is unreachable").isNetworkDown)
+    #expect(error("\(ConnectionError.handshakeTimedOut)").showsRunningProcess)
+    let notMade = RPCError(code: .unavailable, message: "The connection could not be made.")
+    #expect(error("Connection refused", helper: notMade).showsRunningProcess)
+    let refused = error("Connection refused", helper: ConnectionError.handshakeTimedOut)
+    #expect(!refused.isTimeout && !refused.isNetworkDown && !refused.showsRunningProcess)
+  }
+
+  @Test("The nearest member is chosen for a minute, unless it is avoided or no longer known")
+  func nearest() async throws {
+    try await MockCluster.run { cluster in
+      try await cluster.withClient { client in
+        let (all, pool, start) = (client.profile.startingPoints, client.core.shared.pool, ContinuousClock.now)
+        for point in all { _ = try await pool.connection(to: point.address, expecting: point.path) }
+        let near = Mutex([all[2].address])
+        let probe = DistanceProbe(timeout: .seconds(3_600)) { address in
+          if !near.withLock({ $0.contains(address) }) { try? await Task.sleep(for: .seconds(3_600)) }
+          return true
+        }
+        let nearest = NearestMember(pool: pool, probe: probe)
+        func choice(at second: Int, among count: Int = 3) async -> TreePath? {
+          await nearest.connection(among: Array(all.prefix(count)), now: start + .seconds(second))?.peer.path
+        }
+        #expect(await choice(at: 0) == all[2].path)
+        near.withLock { $0 = [all[1].address] }
+        #expect(await choice(at: 59) == all[2].path)
+        #expect(await choice(at: 60) == all[1].path)
+        near.withLock { $0.append(all[2].address) }
+        nearest.avoid(try #require(all[1].path), now: start + .seconds(61))
+        #expect(await choice(at: 61) == all[2].path)
+        #expect(await choice(at: 62, among: 2) == nil)
+        near.withLock { $0 = [all[0].address] }
+        #expect(await choice(at: 200) == nil)
+      }
+    }
+  }
+
+  @Test("A read leaves a member that lags, whether it is the usual or the nearest one", arguments: [0, 1])
+  func lag(_ lagging: Int) async throws {
+    try await MockCluster.run { cluster in
+      cluster.state.withLock { ($0.readingFollowers, $0.lagging) = ([1, 2], [lagging]) }
+      defer { cluster.state.withLock { $0.lagging = [] } }
+      if lagging == 1 { await cluster.members[0].end() }
+      try await cluster.withClient(knowing: [0, 1], configuration: self.configuration) { client in
+        let third = try KnownProcess(path: TreePath(parsing: "/node3"), addresses: [cluster.members[2].address])
+        let server = try await client.core.performRouted("/", timeout: nil, isMutation: false) { attempt in
+          let caller = attempt.cluster
+          let read = ClusterRead<String>(cluster: caller, path: "/") { connection, options, _ in
+            caller.learn(third)
+            _ = try await connection.filesystem.stat(.with { $0.path = "/" }, options: options)
+            return "\(connection.peer.path)"
+          }
+          return try await read.performAtBestMember(in: &attempt)
+        }
+        #expect(server != cluster.members[lagging].path)
+      }
+    }
+  }
+
+  @Test("An abandoned attempt delivers nothing, and the next one cannot be abandoned")
+  func abandonedOnce() throws {
+    let delivery = ReadDelivery()
+    #expect(delivery.abandonAttempt())
+    #expect(throws: BlocktreeError.self) { try delivery.begin() }
+    delivery.endAttempt()
+    #expect(!delivery.abandonAttempt())
+    try delivery.begin()
+  }
+
+  @Test("A member is reached at the profile's address if its published one is wrong")
+  func forwardedPort() async throws {
+    try await MockCluster.run(2) { cluster in
+      let port = try SilentPort(accepts: false)
+      try await cluster.withProfile([1]) { profile in
+        try await withClient(profile.starting(from: ["\(cluster.members[0].address)"])) { client in
+          let member = Blocktree_V1_ClusterMember.with { ($0.process, $0.addresses) = ("/node2", ["\(port.address)"]) }
+          let reached = try await client.core.shared.members.call(
+            member, of: client.core.defaultCluster, timeout: .seconds(120), isThorough: true
+          ) { "\($0.peer.path)" }
+          #expect(reached == "/node2")
+        }
+      }
+    }
+  }
+}
