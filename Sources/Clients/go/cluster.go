@@ -53,16 +53,16 @@ func (c *cluster) prefer(process *process) {
 	}
 }
 
-// next returns the process to ask now, and nil when each was asked.
-func (c *cluster) next(asked map[*process]bool) *process {
+// unasked returns the processes that were not asked yet, in order.
+func (c *cluster) unasked(asked map[*process]bool) (processes []*process) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	for _, process := range c.processes {
 		if !asked[process] {
-			return process
+			processes = append(processes, process)
 		}
 	}
-	return nil
+	return processes
 }
 
 func (c *cluster) all() []*process {

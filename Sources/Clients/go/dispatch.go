@@ -124,7 +124,8 @@ func (m outgoing) listHosts(
 	ctx context.Context, processes []*process,
 ) (*process, *blocktreev1.ListHostsResponse, error) {
 	request, failure := &blocktreev1.ListHostsRequest{Scope: m.scope, Service: m.service}, m.noSuchService()
-	for _, process := range processes {
+	for i := range processes {
+		process := bringForward(ctx, processes[i:])
 		limited, cancel := context.WithTimeout(ctx, listTimeout)
 		listed, err := blocktreev1.NewRelayServiceClient(process.connection(shortCall)).ListHosts(limited, request)
 		cancel()

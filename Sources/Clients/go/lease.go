@@ -172,9 +172,9 @@ func (l *lockLease) renew(ctx context.Context) *Error {
 		if !sleep(ctx, lockRetryPause) {
 			return nil
 		}
-		if next := l.cluster.next(asked); next != nil {
-			asked[next] = true
-			err = l.move(ctx, next)
+		if next := l.cluster.unasked(asked); len(next) > 0 {
+			asked[next[0]] = true
+			err = l.move(ctx, next[0])
 		} else {
 			asked = make(map[*process]bool)
 		}

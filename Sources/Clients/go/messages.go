@@ -102,8 +102,8 @@ func (m outgoing) toDirectory(ctx context.Context, c *Client) ([]byte, error) {
 // toFirst tries each process, until one hosts the service. If isUndelivered, no process has taken the message.
 func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byte, failure *Error, isUndelivered bool) {
 	missing := m.noSuchService()
-	for _, process := range processes {
-		switch answer, failure, isSent := m.deliver(ctx, process); {
+	for i := range processes {
+		switch answer, failure, isSent := m.deliver(ctx, bringForward(ctx, processes[i:])); {
 		case failure == nil:
 			return answer, nil, false
 		case failure.Reason == reasonNoSuchService, failure.isUnknownCall():

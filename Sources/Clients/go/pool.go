@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 )
 
 const (
@@ -126,6 +127,29 @@ func (p *connectionPool) connection(index int) (*grpc.ClientConn, error) {
 		p.connections[index], err = p.connect()
 	}
 	return p.connections[index], err
+}
+
+func (p *connectionPool) isConnected() bool {
+	connection, err := p.connection(0)
+	return err == nil && connection.GetState() == connectivity.Ready
+}
+
+// awaitDial connects, and reports whether the dial has succeeded or failed before the context ended.
+func (p *connectionPool) awaitDial(ctx context.Context) bool {
+	connection, err := p.connection(0)
+	if err != nil {
+		return true
+	}
+	// Releases of grpc-go without this method reconnect by themselves.
+	if idle, ok := any(connection).(interface{ Connect() }); ok {
+		idle.Connect()
+	}
+	for _, state := range []connectivity.State{connectivity.Idle, connectivity.Connecting} {
+		if !connection.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
+	return true
 }
 
 func (p *connectionPool) close() {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// dialTimeout is how long one address may take to answer.
+	// dialTimeout is how long one address may take to accept a TCP connection.
 	dialTimeout = 5 * time.Second
 	// addressCountMax is how many addresses of a process are tried.
 	addressCountMax = 16
@@ -32,7 +33,7 @@ type process struct {
 	profile *profile
 	pool    *connectionPool
 	memory  *memory
-	// The address of each net.Conn, until its handshake ends.
+	// The dialResult of each net.Conn, until grpc-go asks for its handshake.
 	dialled sync.Map
 	// Whether the caller has chosen the addresses.
 	isFixed bool
@@ -88,40 +89,57 @@ func (p *process) connect() (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(p.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retries, MinConnectTimeout: 4 * dialTimeout}),
 		// Notices a machine that is gone, and a process that hangs.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(receiveByteCountMax)),
 	)
 }
 
-func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
+func (p *process) knownAddresses() []string {
 	p.mutex.Lock()
-	addresses := p.addresses
-	p.mutex.Unlock()
-	err := errors.New("no address of " + p.path + " is known")
-	for _, address := range addresses {
-		var connection net.Conn
-		start := time.Now()
-		if connection, err = (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address); err == nil {
-			p.dialled.Store(connection, address)
-			return connection, nil
-		}
-		p.memory.noteUnreachable(address, time.Since(start))
-	}
-	p.failed(err.Error() + "; start it, or run 'btrpc forward " + p.path + "' if it is behind a router")
-	return nil, err
+	defer p.mutex.Unlock()
+	return p.addresses
 }
 
-// handshakeEnded remembers an address that has worked. After a failure, the next dial begins with the other addresses.
-func (p *process) handshakeEnded(connection net.Conn, waited time.Duration, err error) {
-	value, _ := p.dialled.LoadAndDelete(connection)
-	address, isKnown := value.(string)
-	if !isKnown {
-		return
-	} else if err == nil {
-		p.memory.noteReached(endpoint{p.path, address})
-		return
+// dial returns a TCP connection whose handshake has succeeded.
+func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
+	p.refused(nil)
+	result := raceAddresses(ctx, p.knownAddresses, p.dialAddress)
+	if result.err != nil {
+		p.failed(result.err.Error())
+		return nil, result.err
 	}
-	p.memory.noteUnreachable(address, waited)
+	p.failed("")
+	p.prefer(result.address)
+	p.memory.noteReached(endpoint{p.path, result.address})
+	p.dialled.Store(result.plain, result)
+	return result.plain, nil
+}
+
+// dialAddress includes the handshake, because a forwarded port can accept connections that lead nowhere.
+func (p *process) dialAddress(ctx context.Context, address string) dialResult {
+	result, start := dialResult{address: address}, time.Now()
+	result.plain, result.err = (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	if result.err != nil {
+		result.err = fmt.Errorf("%v; start it, or run 'btrpc forward %s' if it is behind a router", result.err, p.path)
+	} else {
+		security, name := p.profile.transportCredentials(p.path), tlsName(p.profile.domain, p.path)
+		if result.secured, result.info, result.err = security.ClientHandshake(ctx, name, result.plain); result.err == nil {
+			return result
+		}
+		result.plain.Close()
+	}
+	if errors.As(result.err, &x509.HostnameError{}) {
+		result.err = errors.New(
+			"another process or domain answers at " + address + "; correct the address, or use the profile of that domain")
+	}
+	if ctx.Err() != context.Canceled {
+		p.memory.noteUnreachable(address, time.Since(start))
+	}
+	return result
+}
+
+// prefer makes the next dial begin with an address.
+func (p *process) prefer(address string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	var others []string
@@ -130,7 +148,7 @@ func (p *process) handshakeEnded(connection net.Conn, waited time.Duration, err 
 			others = append(others, one)
 		}
 	}
-	p.addresses = append(others, address)
+	p.addresses = append([]string{address}, others...)
 }
 
 func (p *process) failed(failure string) {
@@ -168,31 +186,22 @@ func (p *process) refused(err error) {
 	p.refusal = err
 }
 
-// refusalCredentials notes why a handshake fails, and why a process ends a connection. In TLS 1.3, the client's side of
-// the handshake is over by then, and grpc-go says only that the connection was closed.
+// refusalCredentials hands the handshake of a dial to grpc-go, and notes why a process ends the connection. In TLS 1.3,
+// the client's side of the handshake is over by then, and grpc-go says only that the connection was closed.
 type refusalCredentials struct {
 	credentials.TransportCredentials
 	process *process
 }
 
 func (c *refusalCredentials) ClientHandshake(
-	ctx context.Context, authority string, connection net.Conn,
+	_ context.Context, _ string, connection net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
-	c.process.refused(nil)
-	start := time.Now()
-	secured, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, connection)
-	c.process.handshakeEnded(connection, time.Since(start), err)
-	if err != nil {
-		failure := err.Error()
-		if errors.As(err, &x509.HostnameError{}) {
-			failure = "another process or domain answers at " + connection.RemoteAddr().String() +
-				"; correct the address, or use the profile of that domain"
-		}
-		c.process.failed(failure)
-		return nil, nil, err
+	value, _ := c.process.dialled.LoadAndDelete(connection)
+	result, isKnown := value.(dialResult)
+	if !isKnown {
+		return nil, nil, errors.New("the connection has had no handshake")
 	}
-	c.process.failed("")
-	return &refusalConnection{secured, c.process}, info, nil
+	return &refusalConnection{result.secured, c.process}, result.info, nil
 }
 
 func (c *refusalCredentials) Clone() credentials.TransportCredentials {

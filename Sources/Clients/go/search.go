@@ -188,8 +188,10 @@ func (s *search) next(ctx context.Context) (*process, error) {
 		if !s.asked[s.only] {
 			return s.only, nil
 		}
-	} else if process := s.cluster.next(s.asked); process != nil {
-		return process, nil
+	} else if waiting := s.cluster.unasked(s.asked); len(waiting) > 0 {
+		if process := s.dial(ctx, waiting); process != nil {
+			return process, nil
+		}
 	}
 	if s.last == nil {
 		s.last = &Error{
@@ -227,6 +229,27 @@ func (s *search) next(ctx context.Context) (*process, error) {
 		s.turn(s.client.route(s.path))
 	}
 	return s.next(ctx)
+}
+
+// dial returns the process whose dial ends first; nil if the round must end without the waiting processes.
+func (s *search) dial(ctx context.Context, waiting []*process) *process {
+	wait, hasAsked := dialTimeout, len(s.asked) > 0 && s.last != nil
+	if hasAsked && s.last.isLasting() {
+		wait = patience
+	} else if hasAsked {
+		// A process that was asked may recover, so a silent one must not delay the next round.
+		wait = headStart
+	}
+	if index := firstDialled(ctx, waiting, wait); index >= 0 {
+		return waiting[index]
+	}
+	if s.end.IsZero() {
+		s.end = time.Now().Add(patience)
+	}
+	if !hasAsked {
+		s.last = unreachable(waiting[0].unreachable("connecting has timed out"))
+	}
+	return nil
 }
 
 // findByDNS turns to a process of the root directory that DNS names, and reports whether there is one.

@@ -60,9 +60,9 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 			err = &Error{Code: codes.NotFound, Reason: reasonPeerUnreachable, Message: "there is no process in " + directory}
 		}
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
-		for _, process := range processes {
+		for i := range processes {
 			var wasHosted bool
-			wasHosted, err = serveAt(ctx, process, service, handle)
+			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle)
 			if wasHosted {
 				pause = attachPauseMin
 				break

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from typing import Any
 
 import grpc
 
-from ._cluster import Process
+from ._process import LONG_HEAD_START, Process, in_dial_order
 from ._connection import Method
 from ._errors import Error, from_call, make_error, was_not_sent
 from ._messages import MARGIN, RELAY, failed_delivery, no_such_service
@@ -71,7 +72,7 @@ class Broadcast:
     def _list(self) -> tuple[Process, messages.ListHostsResponse]:
         request = messages.ListHostsRequest(scope=self.request.scope, service=self.request.service)
         error = no_such_service(request.service, request.scope)
-        for process in self.processes:
+        for process in in_dial_order(self.processes, LIST_TIMEOUT):
             try:
                 return process, process.connection.call(LIST_HOSTS)(request, timeout=LIST_TIMEOUT)
             except grpc.RpcError as cause:
@@ -87,18 +88,20 @@ class Broadcast:
         request.actor = host.actor
         direct = [process for process in self.processes if process.path == host.process]
         # A member forwards the message if this client cannot dial the host's process.
-        for process in [lister] if lister in direct else [*direct, lister]:
-            try:
-                answer: Any = process.connection.call(self.method)(request, timeout=self.timeout + MARGIN)
-            except grpc.RpcError as cause:
-                error = failed_delivery(cause)
-            except Error as failure:
-                error = failure
-            else:
-                data = answer.payload.data if isinstance(answer, messages.CallResponse) else b""
-                return HostResult(host.process, host.actor, data)
-            if was_not_sent(error):
-                process.drop(process.connection)
-            elif process in direct or error.reason != "NO_SUCH_ACTOR":
-                return HostResult(host.process, host.actor, error=error)
+        route = [lister] if lister in direct else [*direct, lister]
+        with contextlib.suppress(Error):
+            for process in in_dial_order(route, self.timeout, LONG_HEAD_START):
+                try:
+                    answer: Any = process.connection.call(self.method)(request, timeout=self.timeout + MARGIN)
+                except grpc.RpcError as cause:
+                    error = failed_delivery(cause)
+                except Error as failure:
+                    error = failure
+                else:
+                    data = answer.payload.data if isinstance(answer, messages.CallResponse) else b""
+                    return HostResult(host.process, host.actor, data)
+                if was_not_sent(error):
+                    process.drop(process.connection)
+                elif process in direct or error.reason != "NO_SUCH_ACTOR":
+                    return HostResult(host.process, host.actor, error=error)
         return HostResult(host.process, host.actor, error=unreachable(f"cannot reach {host.process}"))

@@ -6,18 +6,18 @@ from __future__ import annotations
 import os
 import random
 import time
-import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
 import grpc
 
-from ._connection import Connection, Method, closed
-from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, was_not_sent
+from ._connection import Connection, Method
+from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, not_connected, was_not_sent
 from ._fork import GUARD
 from ._memory import Member, Memory
 from ._paths import parent
+from ._process import HEAD_START, Process, first_dialled, unanswered
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
 from .v1 import filesystem_pb2 as fs
@@ -25,8 +25,10 @@ from .v1.types_pb2 import OperationId
 
 Answer = TypeVar("Answer")
 
-# How long to retry if no process has answered yet.
+# How long to retry if no process has answered yet, and all connections fail at once.
 FIRST_PATIENCE = 5.0
+# How long a round of attempts waits for running dials before it asks DNS.
+DIAL_WAIT: float = 5.0
 # The pause after all processes were tried.
 PAUSE_MIN, PAUSE_MAX = 0.01, 1.0
 # The pause while the processes elect a leader.
@@ -36,9 +38,6 @@ SESSION_LIFETIME = 600.0
 PROCESS_COUNT_MAX = 128
 # How long calls share the result of a lookup in DNS.
 LOOKUP_INTERVAL = 2.0
-# A connection carries 256 calls, or 32 of an anonymous caller. The rest is for threads that choose it at the same time.
-CALL_COUNT_MAX, ANONYMOUS_CALL_COUNT_MAX = 200, 24
-CONNECTION_COUNT_MAX = 64
 
 FILES = "/blocktree.v1.FilesystemService/"
 OPEN_SESSION = Method(
@@ -59,64 +58,6 @@ FIND = Method(
     discovery.FindRequest.SerializeToString,
     discovery.FindResponse.FromString,
 )
-
-
-class Process:
-    """A process at one of its addresses."""
-
-    def __init__(self, profile: Profile, path: str, address: str) -> None:
-        self.path = path
-        self.address = address
-        self._profile = profile
-        self._connections: list[Connection] = []
-        self._dropped: weakref.WeakSet[Connection] = weakref.WeakSet()
-        self._is_closed = False
-
-    @property
-    def connection(self) -> Connection:
-        """A connection that has room for another call."""
-        limit = ANONYMOUS_CALL_COUNT_MAX if self._profile.is_anonymous else CALL_COUNT_MAX
-        with GUARD.lock:
-            if self._is_closed:
-                raise closed()
-            if self._connections and self._connections[0].is_inherited:
-                self._connections = []
-            for connection in self._connections:
-                if connection.call_count < limit:
-                    return connection
-            if GUARD.is_grpc_broken:
-                message = "gRPC cannot work after this fork; unset GRPC_ENABLE_FORK_SUPPORT"
-                raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FORKED")
-            if len(self._connections) == CONNECTION_COUNT_MAX:
-                message = f"{limit * CONNECTION_COUNT_MAX} calls are running; close some files or watches"
-                raise make_error(message, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT_REACHED")
-            self._connections.append(Connection(self._profile.channel(self.path, self.address)))
-            return self._connections[-1]
-
-    def drop(self, connection: Connection) -> None:
-        """Makes the next call open a new connection. Does not close this one, because other calls may use it."""
-        with GUARD.lock:
-            if connection in self._connections:
-                self._connections.remove(connection)
-                self._dropped.add(connection)
-
-    def close(self) -> None:
-        with GUARD.lock:
-            connections, self._connections = [*self._connections, *self._dropped], []
-            self._is_closed = True
-        for connection in connections:
-            connection.close()
-
-
-def unanswered(directory: str, processes: Sequence[Process], error: Error) -> Error:
-    """The same error, whose text names the processes that were tried, and says what to do."""
-    places = ", ".join(dict.fromkeys(f"{process.path} at {process.address}" for process in processes[:4]))
-    advice = ""
-    if "CERTIFICATE_VERIFY_FAILED" in error.args[0]:
-        advice = "; check the address, which another process has, and that the profile is of the same domain"
-    elif was_not_sent(error):
-        advice = "; start one, or use 'btrpc forward' if it is behind a router"
-    return make_error(f"no process of {directory} answers ({places}){advice}: {error.args[0]}", error.code)
 
 
 class Patience:
@@ -157,6 +98,8 @@ class Cluster:
 
     def __init__(self, profile: Profile, directory: str, memory: Memory | None = None) -> None:
         self.directory = directory
+        #: Seconds between the starts of two dials.
+        self.head_start: float = HEAD_START
         self._memory: Memory | None = memory
         self._next_lookup: float = 0.0
         self._profile = profile
@@ -207,8 +150,8 @@ class Cluster:
         refusal_count = 0
         error: Error | None = None
         while True:
-            process = next((process for process in self.preferring(first) if process not in asked), None)
-            if process is None:
+            waiting = [process for process in self._processes if process not in asked]
+            if not waiting:
                 if error is None or (error.code is grpc.StatusCode.UNAVAILABLE and not error.reason):
                     self._look_up(patience.left)
                     if not asked.issuperset(self._processes):
@@ -226,7 +169,16 @@ class Cluster:
                 asked.clear()
                 refusal_count = 0
                 continue
+            candidates = [process for process in waiting if process.path == first] or waiting
+            # A process that was asked may recover, so a silent one must not delay the next round.
+            wait = self.head_start * (len(candidates) - 1) + (HEAD_START if asked else DIAL_WAIT)
             try:
+                process = first_dialled(candidates, min(wait, patience.left), self.head_start)
+                if process is None:
+                    error = error if error and asked else not_connected()
+                    asked.update(waiting)
+                    first_end = patience.end
+                    continue
                 connection = process.connection
             except Error as failure:
                 raise self._outcome(failure, may_be_done) from None
@@ -237,12 +189,12 @@ class Cluster:
                 patience.failed(begin)
                 error = failure if isinstance(failure, Error) else from_call(failure)
             else:
-                if not self._has_served or error:
+                if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
                 return answer
             asked.add(process)
             if self._memory and was_not_sent(error):
-                self._memory.note_unreachable(process.address, time.monotonic() - begin)
+                self._memory.note_unreachable(process.address, connection.dial_seconds)
             if error.reason == "NOT_LEADER":
                 leader = error.metadata.get("leader")
                 if leader:
@@ -293,10 +245,7 @@ class Cluster:
         error.may_be_done = may_be_done
         if error.code is not grpc.StatusCode.UNAVAILABLE or error.reason:
             return error
-        named = unanswered(self.directory, self._processes, error)
-        named.may_be_done = may_be_done
-        named._is_unreachable = not may_be_done
-        return named
+        return unanswered(self.directory, self._processes, error)
 
     def _refusal(self) -> Error:
         return make_error(

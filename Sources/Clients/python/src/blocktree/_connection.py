@@ -6,6 +6,7 @@ from __future__ import annotations
 import functools
 import os
 import threading
+import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -28,6 +29,11 @@ class Method(NamedTuple):
 # A call without effects that normally runs until it is cancelled.
 ENDLESS: Method = Method("unary_stream", "/grpc.health.v1.Health/Watch", bytes, bytes)
 INTERRUPT_ATTEMPT_COUNT: int = 10
+# A call without effects that makes gRPC connect.
+PROBE: Method = Method("unary_unary", "/grpc.health.v1.Health/Check", bytes, bytes)
+# Seconds for which a failed dial tells the state of a process.
+FAILURE_LIFETIME: float = 2.0
+STATES: dict[int, grpc.ChannelConnectivity] = {state.value[0]: state for state in grpc.ChannelConnectivity}
 
 
 def closed() -> Error:
@@ -43,6 +49,10 @@ class Connection:
         self._running: set[object] = set()
         self._pid: int = os.getpid()
         self._is_closed: bool = False
+        self._probe: Any = None
+        # When the last dial began, and when a caller last saw it running.
+        self._dial_begin: float = 0.0
+        self._dial_seen: float = 0.0
         GUARD.track(channel)
 
     @property
@@ -53,6 +63,37 @@ class Connection:
     def is_inherited(self) -> bool:
         """Whether the connection belongs to the parent of a fork."""
         return self._pid != os.getpid()
+
+    @property
+    def dial_seconds(self) -> float:
+        """How long callers have waited for the last dial."""
+        return self._dial_seen - self._dial_begin
+
+    @property
+    def has_stale_failure(self) -> bool:
+        """Whether a dial has failed while no caller waited for it."""
+        is_abandoned = self._probe is not None and time.monotonic() > self._dial_seen + FAILURE_LIFETIME
+        return is_abandoned and self._state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
+
+    def dial(self) -> bool:
+        """Connects without waiting. Returns whether the dial has succeeded or failed."""
+        with GUARD.lock:
+            is_open = self._state() in (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
+            if not is_open or (self._probe is not None and self._probe.done()):
+                self._probe = None
+                return True
+            self._dial_seen = time.monotonic()
+            if self._probe is None:
+                self._probe, self._dial_begin = self.begin(PROBE, b""), self._dial_seen
+            return False
+
+    def _state(self) -> grpc.ChannelConnectivity:
+        # The public `subscribe` starts a thread that a fork cannot pause. Waiting for the probe costs a round trip.
+        channel: Any = self._channel
+        with GUARD.lock:
+            if self._is_closed:
+                raise closed()
+            return STATES[channel._channel.check_connectivity_state(False)]
 
     def close(self) -> None:
         if not self.is_inherited:

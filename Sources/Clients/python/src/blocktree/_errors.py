@@ -23,6 +23,9 @@ UNDONE = {
     "TOO_MANY_CONNECTIONS",
 }
 
+# The beginning of gRPC's text for a call without a connection.
+NOT_CONNECTED: str = "failed to connect to all addresses"
+
 # The rules for paths, by the metadata "rule".
 PATH_RULES = {
     "empty": "it must not be empty",
@@ -177,9 +180,14 @@ def from_message(failure: Failure) -> Error:
     return make_error(failure.message, code, failure.reason, dict(failure.metadata))
 
 
+def not_connected() -> Error:
+    """The error for dials that have not ended in time."""
+    return make_error(f"{NOT_CONNECTED}: timed out", grpc.StatusCode.UNAVAILABLE)
+
+
 def was_not_sent(error: Error) -> bool:
     """Whether no connection could be opened. Only the text of gRPC's error says so."""
-    return not error.reason and str(error).startswith("failed to connect to all addresses")
+    return not error.reason and str(error).startswith(NOT_CONNECTED)
 
 
 def is_transient(error: Error) -> bool:

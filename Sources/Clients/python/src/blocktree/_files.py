@@ -39,6 +39,8 @@ STAT_FILESYSTEM = Method(
 PIECE = 128 << 10
 # Bytes in one atomic step of an append.
 STEP = 1 << 20
+# Bytes a second on the slowest supported link. gRPC shows no progress within a message, so it gets time for this rate.
+RATE_MIN: int = 8 << 10
 
 
 def remaining_length(source: Any) -> int | None:
@@ -187,7 +189,7 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
         header = fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_APPEND, exact_mode=mode, operation=operation)
         step = fs.FilesystemOperation(id=1, write=fs.WriteRequest(header=header, data=data))
         request = fs.FilesystemServiceSessionRequest(operations=[step])
-        response = next(connection.call(SESSION)(iter([request]), timeout=left), None)
+        response = next(connection.call(SESSION)(iter([request]), timeout=left + len(data) / RATE_MIN), None)
         if response is None:
             raise make_error("the process ended before it answered", grpc.StatusCode.UNAVAILABLE, "SHUTTING_DOWN")
         result = response.results[0]
@@ -195,7 +197,7 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
             raise from_message(result.failure)
         return result.info
 
-    return router.call(path, send, timeout, changes=True)
+    return router.call(path, send, timeout, changes=True, is_transfer=len(data) > PIECE)
 
 
 def settle(router: Router, timeout: float, path: str) -> str:

@@ -18,11 +18,12 @@ from typing import Any, Union
 import grpc
 from google.protobuf.message import Message as ProtobufMessage
 
-from ._cluster import FIND, Process, unanswered
+from ._cluster import FIND
 from ._connection import Connection, Method, Stream
 from ._errors import UNDONE, Error, from_call, is_transient, make_error, was_not_sent
 from ._mailbox import CONCURRENCY, Mailbox
 from ._paths import depth, is_within, parent
+from ._process import Process, in_dial_order, unanswered
 from ._router import Redirect, Redirected, Router
 from .v1 import discovery_pb2 as discovery
 from .v1 import message_pb2 as messages
@@ -144,7 +145,7 @@ class Services:
         """Tries the processes of a directory until one hosts the service."""
         key = (directory, request.service)
         former, end = self._hosts.get(key, (None, 0.0))
-        if former and time.monotonic() < end:
+        if former and time.monotonic() < end and former.dial():
             try:
                 return former.connection.call(method)(request, timeout=timeout + MARGIN)
             except grpc.RpcError as cause:
@@ -152,7 +153,7 @@ class Services:
                     raise failed_delivery(cause) from None
         missed: Error | None = None
         processes = self.find(directory)
-        for process in processes:
+        for process in in_dial_order(processes, timeout + MARGIN):
             try:
                 answer = process.connection.call(method)(request, timeout=timeout + MARGIN)
             except grpc.RpcError as cause:
@@ -165,9 +166,7 @@ class Services:
                 self._hosts[key] = (process, time.monotonic() + HOST_LIFETIME)
                 return answer
         if missed:
-            error = unanswered(directory, processes, missed)
-            error._is_unreachable = True
-            raise error
+            raise unanswered(directory, processes, missed)
         raise no_such_service(request.service, directory)
 
     def call_nearest(self, scope: str, method: Method, request: Any, timeout: float) -> Any:
@@ -222,7 +221,7 @@ class Services:
                     if not processes and not was_hosted:
                         message = f"{directory} has no process; host the service in a directory that has one"
                         raise make_error(message, grpc.StatusCode.NOT_FOUND, "PEER_UNREACHABLE")
-                    for process in processes:
+                    for process in in_dial_order(processes, self._timeout):
                         if self._attach(process, services, mailbox, is_hosted):
                             pause = PAUSE_MIN
                             was_hosted = True

@@ -21,11 +21,13 @@ CHANNEL_OPTIONS = [
     # Channels with equal arguments would share a connection, and gRPC's pause after its failure.
     ("grpc.use_local_subchannel_pool", 1),
     # Despite its name, this is also the timeout for opening a connection.
-    ("grpc.min_reconnect_backoff_ms", 5_000),
+    ("grpc.min_reconnect_backoff_ms", 20_000),
     # Detect failed processes during a call.
     ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.keepalive_timeout_ms", 10_000),
+    # Unlike the keepalive timeout, these also expire while data arrives. On a slow link, answers queue behind the data.
+    ("grpc.http2.ping_timeout_ms", 600_000),
+    ("grpc.http2.settings_timeout", 600_000),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.max_receive_message_length", 8 << 20),
 ]

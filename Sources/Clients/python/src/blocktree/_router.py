@@ -16,6 +16,7 @@ from ._errors import Error, make_error
 from ._fork import GUARD
 from ._memory import Memory
 from ._paths import depth, is_within, parent
+from ._process import LONG_HEAD_START
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
 from .v1.types_pb2 import OperationId
@@ -84,6 +85,7 @@ class Router:
             if not addresses:
                 self._fail(f"the profile has no address of {process}: pass one")
             self._permanent(parent(process)).learn(process, addresses)
+            self._permanent(parent(process)).head_start = LONG_HEAD_START
         for path, addresses in profile.processes.items():
             if path != process:
                 self._permanent(parent(path)).learn(path, addresses)

@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The connections to a process, and dials to several processes that run side by side."""
+
+from __future__ import annotations
+
+import time
+import weakref
+from collections.abc import Iterator, Sequence
+
+import grpc
+
+from ._connection import Connection, closed
+from ._errors import Error, make_error, not_connected, was_not_sent
+from ._fork import GUARD
+from ._paths import parent
+from ._profile import Profile
+
+# A connection carries 256 calls, or 32 of an anonymous caller. The rest is for threads that choose it at the same time.
+CALL_COUNT_MAX, ANONYMOUS_CALL_COUNT_MAX = 200, 24
+CONNECTION_COUNT_MAX = 64
+# Seconds between the starts of two dials: normally, and where the later process is only a fallback.
+HEAD_START: float = 0.25
+LONG_HEAD_START: float = 5.0
+# Seconds between two checks of running dials.
+POLL_MIN: float = 0.001
+POLL_MAX: float = 0.02
+
+
+class Process:
+    """A process at one of its addresses."""
+
+    def __init__(self, profile: Profile, path: str, address: str) -> None:
+        self.path = path
+        self.address = address
+        self._profile = profile
+        self._connections: list[Connection] = []
+        self._dropped: weakref.WeakSet[Connection] = weakref.WeakSet()
+        self._is_closed = False
+
+    @property
+    def connection(self) -> Connection:
+        """A connection that has room for another call."""
+        limit = ANONYMOUS_CALL_COUNT_MAX if self._profile.is_anonymous else CALL_COUNT_MAX
+        with GUARD.lock:
+            if self._is_closed:
+                raise closed()
+            if self._connections and self._connections[0].is_inherited:
+                self._connections = []
+            for connection in self._connections:
+                if connection.call_count < limit:
+                    return connection
+            if GUARD.is_grpc_broken:
+                message = "gRPC cannot work after this fork; unset GRPC_ENABLE_FORK_SUPPORT"
+                raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FORKED")
+            if len(self._connections) == CONNECTION_COUNT_MAX:
+                message = f"{limit * CONNECTION_COUNT_MAX} calls are running; close some files or watches"
+                raise make_error(message, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT_REACHED")
+            self._connections.append(Connection(self._profile.channel(self.path, self.address)))
+            return self._connections[-1]
+
+    def dial(self) -> bool:
+        """Connects without waiting. Returns whether a call would now be sent, or fail, at once."""
+        if (connection := self.connection).has_stale_failure:
+            self.drop(connection)
+            connection = self.connection
+        return connection.dial()
+
+    def drop(self, connection: Connection) -> None:
+        """Makes the next call open a new connection. Does not close this one, because other calls may use it."""
+        with GUARD.lock:
+            if connection in self._connections:
+                self._connections.remove(connection)
+                self._dropped.add(connection)
+
+    def close(self) -> None:
+        with GUARD.lock:
+            connections, self._connections = [*self._connections, *self._dropped], []
+            self._is_closed = True
+        for connection in connections:
+            connection.close()
+
+
+def unanswered(directory: str, processes: Sequence[Process], error: Error) -> Error:
+    """The same error, whose text names the processes that were tried, and says what to do."""
+    places = ", ".join(dict.fromkeys(f"{process.path} at {process.address}" for process in processes[:4]))
+    advice = ""
+    if "CERTIFICATE_VERIFY_FAILED" in error.args[0]:
+        advice = "; check the address, which another process has, and that the profile is of the same domain"
+    elif was_not_sent(error):
+        advice = "; start one, or use 'btrpc forward' if it is behind a router"
+    named = make_error(f"no process of {directory} answers ({places}){advice}: {error.args[0]}", error.code)
+    named.may_be_done, named._is_unreachable = error.may_be_done, not error.may_be_done
+    return named
+
+
+def first_dialled(processes: Sequence[Process], timeout: float, head_start: float = HEAD_START) -> Process | None:
+    """Dials processes in order, and returns the first whose dial succeeds or fails; None after the timeout.
+
+    The other dials continue, so that a later call can use a slow connection.
+    """
+    begin = time.monotonic()
+    while True:
+        waited = time.monotonic() - begin
+        for process in processes[: 1 + int(waited / head_start)]:
+            if process.dial():
+                return process
+        if waited >= timeout:
+            return None
+        time.sleep(min(POLL_MIN + waited / 10, POLL_MAX))
+
+
+def in_dial_order(processes: Sequence[Process], timeout: float, head_start: float = HEAD_START) -> Iterator[Process]:
+    """Yields each process when its dial has succeeded or failed. Raises Error if the remaining dials time out."""
+    waiting = list(processes)
+    while waiting:
+        process = first_dialled(waiting, timeout + head_start * (len(waiting) - 1), head_start)
+        if process is None:
+            raise unanswered(parent(waiting[0].path), waiting, not_connected())
+        waiting.remove(process)
+        yield process
