@@ -72,6 +72,7 @@ const (
 	reasonRedirected        = "REDIRECTED"
 	reasonSessionUnknown    = "SESSION_UNKNOWN"
 	reasonStaleIncarnation  = "STALE_INCARNATION"
+	reasonUploadGone        = "UPLOAD_GONE"
 )
 
 // Error returns the path, the message, the reason, and the metadata.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,6 +38,8 @@ type process struct {
 	dialled sync.Map
 	// Whether the caller has chosen the addresses.
 	isFixed bool
+	// Whether the process has refused Upload as unknown since the last dial.
+	cannotResume atomic.Bool
 
 	mutex     sync.Mutex
 	addresses []string
@@ -109,6 +112,7 @@ func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
 		return nil, result.err
 	}
 	p.failed("")
+	p.cannotResume.Store(false)
 	p.prefer(result.address)
 	p.memory.noteReached(endpoint{p.path, result.address})
 	p.dialled.Store(result.plain, result)

@@ -61,6 +61,8 @@ type attempt struct {
 	isSent bool
 	// To be set when the error is not the process's, and ends the operation.
 	isFinal bool
+	// To be set when a transfer has got further than before. The timeout then begins again.
+	hasProgressed bool
 }
 
 // A search leads an operation to the process that performs it: through the members of a cluster, and from one cluster
@@ -133,7 +135,9 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 		if attempt.isFinal {
 			return err
 		}
-		if s.end.IsZero() || time.Since(start) > patience {
+		if attempt.hasProgressed {
+			s.renew()
+		} else if s.end.IsZero() || time.Since(start) > patience {
 			s.end = time.Now().Add(patience)
 		}
 		failure := newError(err)
@@ -150,6 +154,12 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 			return err
 		}
 	}
+}
+
+// renew forgets the failures of earlier outages.
+func (s *search) renew() {
+	s.end, s.asked, s.roundCount = time.Now().Add(patience), map[*process]bool{}, 0
+	s.hasRenewed, s.hasFoundByDNS = false, false
 }
 
 // cancel prevents an attempt without an answer from succeeding after its retry was refused. It returns the error to

@@ -4,29 +4,26 @@ package blocktree
 
 import (
 	"bytes"
+	"context"
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"os"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 )
 
-// keptByteCount is how much of a source is kept for a repetition. A process that refuses a file right away has taken
-// less.
-const keptByteCount = 4 << 20
-
-// A repeatedSource yields the same bytes for each attempt of an upload, or fails. It repeats a short source from
-// memory. It seeks in a longer one, and compares checksums: a wrapper can inherit a Seek that does not rewind it.
+// A repeatedSource yields the same bytes after each restart, or fails. It compares checksums, because a file can
+// change, and a wrapper can inherit a Seek that does not rewind it.
 type repeatedSource struct {
 	source io.Reader
 	seeker io.Seeker
 	start  int64
 	// The expected length; nil if it is unknown.
 	byteCount *uint64
-	// All bytes that were read, while isKept is set.
-	kept   []byte
-	isKept bool
+	// The source's changeStamp before the first read.
+	stamp string
 	// The bytes that this attempt has read, and those that the longest attempt has read.
 	present, longest prefix
 	// Whether the source has ended after the longest prefix.
@@ -40,7 +37,7 @@ type prefix struct {
 }
 
 func newRepeatedSource(source io.Reader) *repeatedSource {
-	result := &repeatedSource{source: source, isKept: !isInMemory(source)}
+	result := &repeatedSource{source: source, stamp: changeStamp(source)}
 	if seeker, ok := source.(io.Seeker); ok {
 		// Pipes are files that do not seek.
 		if start, err := seeker.Seek(0, io.SeekCurrent); err == nil {
@@ -83,14 +80,43 @@ func remainingLength(source io.Reader, position int64) int64 {
 // restart has the next Read begin anew.
 func (s *repeatedSource) restart() error {
 	s.present = prefix{}
-	if s.isKept {
-		return nil
-	}
 	if s.seeker == nil {
 		return newSourceError("cannot be read again")
 	}
 	_, err := s.seeker.Seek(s.start, io.SeekStart)
 	return err
+}
+
+// verify fails if a source that was read to its end has other content now.
+func (s *repeatedSource) verify(ctx context.Context) error {
+	if s.seeker == nil || s.stamp != "" && s.stamp == changeStamp(s.source) {
+		return nil
+	}
+	// A wrapper whose Seek has not followed its reads is a stream.
+	if position, err := s.seeker.Seek(0, io.SeekCurrent); err == nil && position != s.start+s.present.length {
+		return nil
+	}
+	err := s.restart()
+	for err == nil {
+		_, err = readPiece(ctx, s)
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// changeStamp returns a text that changes with the content of a source; empty if only reading can tell.
+func changeStamp(source io.Reader) string {
+	switch source := source.(type) {
+	case *strings.Reader, *File:
+		return "constant"
+	case *os.File:
+		if info, err := source.Stat(); err == nil && info.Mode().IsRegular() {
+			return fileStamp(info)
+		}
+	}
+	return ""
 }
 
 func (s *repeatedSource) Read(buffer []byte) (int, error) {
@@ -103,21 +129,12 @@ func (s *repeatedSource) Read(buffer []byte) (int, error) {
 	count, err := s.source.Read(buffer)
 	s.present.add(buffer[:count])
 	s.longest, s.hasEnded = s.present, err == io.EOF
-	if s.isKept && s.longest.length <= keptByteCount {
-		s.kept = append(s.kept, buffer[:count]...)
-	} else {
-		s.kept, s.isKept = nil, false
-	}
 	return count, err
 }
 
 // repeat reads bytes that an earlier attempt has read.
 func (s *repeatedSource) repeat(buffer []byte) (count int, err error) {
-	if s.isKept {
-		count = copy(buffer, s.kept[s.present.length:])
-	} else {
-		count, err = io.LimitReader(s.source, s.longest.length-s.present.length).Read(buffer)
-	}
+	count, err = io.LimitReader(s.source, s.longest.length-s.present.length).Read(buffer)
 	s.present.add(buffer[:count])
 	if (err == io.EOF || s.present.length == s.longest.length) && s.present != s.longest {
 		return 0, newSourceError("has other content now")
@@ -134,6 +151,6 @@ func (p *prefix) add(data []byte) {
 func newSourceError(problem string) *Error {
 	return &Error{
 		Code:    codes.Unavailable,
-		Message: "the process stopped during the upload, and the source " + problem + ": begin anew, or upload a file",
+		Message: "the upload was interrupted, and the source " + problem + ": begin anew, or upload a file",
 	}
 }

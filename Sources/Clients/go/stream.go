@@ -4,6 +4,7 @@ package blocktree
 
 import (
 	"context"
+	"strings"
 	"sync"
 
 	"example.org/blocktree/blocktreev1"
@@ -20,7 +21,9 @@ func (c *Client) NewStream(
 ) (grpc.ClientStream, error) {
 	open := func(first interface{}) (stream grpc.ClientStream, err error) {
 		operation := operation{path: "/", class: longCall}
-		if write, ok := first.(*blocktreev1.WriteRequest); ok {
+		if write, ok := first.(interface {
+			GetHeader() *blocktreev1.WriteHeader
+		}); ok {
 			first = write.GetHeader()
 		}
 		if message, ok := first.(proto.Message); ok {
@@ -35,7 +38,8 @@ func (c *Client) NewStream(
 		})
 		return stream, err
 	}
-	if method == "/blocktree.v1.FilesystemService/Read" || method == "/blocktree.v1.FilesystemService/Write" {
+	switch strings.TrimPrefix(method, "/blocktree.v1.FilesystemService/") {
+	case "Read", "Upload", "Write":
 		return &deferredStream{ctx: ctx, open: open}, nil
 	}
 	return open(nil)

@@ -3,140 +3,180 @@
 package blocktree
 
 import (
+	"bytes"
 	"context"
 	"io"
+	"time"
 
 	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 )
 
-// pieceByteCount is how much one message holds: this size gives the best throughput.
-const pieceByteCount = 128 << 10
+const (
+	// smallByteCount is the size up to which a file is sent again as a whole.
+	smallByteCount = 1 << 20
+	// restartCountMax is how often an upload begins again because its pieces are gone.
+	restartCountMax = 3
+	// skipCountMax is how often an upload skips a process that cannot resume, before it begins again there.
+	skipCountMax = 16
+	// freeWaitMax is how long an upload waits for the deletion of its pieces, which then continues in the background.
+	freeWaitMax = 2 * time.Second
+)
 
 // Upload stores a file of any length, without holding it in memory. The file is made, or its content replaced, in one
 // step when all of it has arrived: until then, and after an error without MayBeDone, it is as it was. Only [io.EOF]
 // ends the source: any other error fails the upload. A trash rule keeps the replaced content as a version.
 //
-// If the process stops, the source is read again from where it was at first, for another process. This takes an
-// [io.Seeker], such as an *os.File. With another source, an upload fails with the code Unavailable if its process stops
-// after the first 4 MiB.
+// After an interruption, the upload continues behind the stored bytes. For that it keeps up to 24 MiB in memory. It
+// fails with the code Unavailable if an [io.Seeker] has other content by then, or if the stored bytes are gone and the
+// source cannot seek.
 func (c *Client) Upload(ctx context.Context, path string, source io.Reader) (*FileInfo, error) {
 	return c.With().Upload(ctx, path, source)
 }
 
 // An upload sends a whole file, to one process after the other.
 type upload struct {
-	header *blocktreev1.WriteHeader
-	source *repeatedSource
-	// The id with which the whole file was sent.
-	sent   *blocktreev1.OperationId
-	answer blocktreev1.WriteResponse
+	client   *Client
+	header   *blocktreev1.WriteHeader
+	window   sendWindow
+	progress uploadProgress
+	// The attempt that has received the token.
+	holder *attempt
+	// The id with which the end of the file was sent.
+	sent                    *blocktreev1.OperationId
+	restartCount, skipCount int
+	info                    *blocktreev1.FileInfo
 }
 
 func (c *Client) upload(ctx context.Context, header *blocktreev1.WriteHeader, source io.Reader) (*FileInfo, error) {
-	upload := &upload{header: header, source: newRepeatedSource(source)}
+	upload := &upload{client: c, header: header, window: sendWindow{source: newRepeatedSource(source)}}
 	operation := operation{
 		path: header.Path, subject: header.Path, isChange: true, isRepeatable: true, takesID: true, canCancel: true,
 	}
 	if !isInMemory(source) {
 		operation.class = longCall
 	}
-	if err := c.perform(ctx, operation, func(a *attempt) error { return upload.send(ctx, a) }); err != nil {
+	err := c.perform(ctx, operation, func(a *attempt) error {
+		err := upload.attempt(ctx, a)
+		if err != nil && upload.window.end > 0 && (upload.progress.stored > 0 || !newError(err).isUndone()) {
+			upload.window.mustVerify = true
+		}
+		return err
+	})
+	if err != nil {
+		upload.free()
 		return nil, err
 	}
-	return newFileInfo(header.Path, upload.answer.Info)
+	return newFileInfo(header.Path, upload.info)
 }
 
-// send sends the whole file to one process.
-func (u *upload) send(ctx context.Context, a *attempt) error {
-	if err := u.source.restart(); err != nil {
-		a.isFinal = true
-		return err
+// attempt sends the rest of the file to one process, or the whole file if the process cannot resume.
+func (u *upload) attempt(ctx context.Context, a *attempt) error {
+	source := u.window.source
+	for (source.byteCount == nil || *source.byteCount > smallByteCount) && !a.process.cannotResume.Load() {
+		switch err := u.call(ctx, a, true); {
+		case err == nil || a.isFinal:
+			return err
+		case newError(err).isUnknownCall():
+			a.process.cannotResume.Store(true)
+		case newError(err).Reason == reasonUploadGone && u.restartCount < restartCountMax:
+			u.restartCount++
+			u.free()
+		default:
+			return err
+		}
+		a.isSent = false
 	}
+	if u.progress.stored > 0 && (u.skipCount < skipCountMax || source.seeker == nil) {
+		u.skipCount++
+		return &Error{Code: codes.Unavailable, Reason: reasonBusy, Message: "the process cannot resume uploads: upgrade it"}
+	}
+	u.free()
+	return u.call(ctx, a, false)
+}
+
+func (u *upload) call(ctx context.Context, a *attempt, canResume bool) error {
 	// An incomplete stream must be cancelled. Earlier releases would store the file if the stream was closed.
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Write(streaming)
+	call, err := beginUploadCall(streaming, a.ClientConn, canResume, u.progress)
 	if err != nil {
 		return err
 	}
+	if err = u.send(ctx, a, call); err != nil {
+		cancel()
+	}
+	<-call.ended
+	if progress := *call.progress.Load(); progress.stored <= u.window.end {
+		a.hasProgressed = a.hasProgressed || progress.stored > u.progress.stored || progress.received > u.progress.received
+		if !bytes.Equal(progress.token, u.progress.token) {
+			u.holder = a
+		}
+		u.progress = progress
+	} else if call.info == nil {
+		return malformed("stored_byte_count")
+	}
+	if u.info = call.info; err == nil || u.info != nil {
+		return call.err
+	}
+	return err
+}
+
+// send sends the bytes after the stored ones. It returns nil if the call takes no more: the answer says why.
+func (u *upload) send(ctx context.Context, a *attempt, call *uploadCall) error {
 	header := proto.Clone(u.header).(*blocktreev1.WriteHeader)
 	header.Path, header.Operation, header.IsFirstAttempt = a.path, a.id, a.id != u.sent
-	header.AnnouncedByteCount, header.EndsExplicitly = u.source.byteCount, true
-	for message := (&blocktreev1.WriteRequest{Header: header}); !a.isSent; message = (&blocktreev1.WriteRequest{}) {
-		message.Data, err = readPiece(ctx, u.source)
+	header.AnnouncedByteCount, header.EndsExplicitly = u.window.source.byteCount, true
+	message := &blocktreev1.UploadRequest{Header: header, ResumeToken: u.progress.token}
+	for position := u.progress.stored; call.awaitRoom(position); message = (&blocktreev1.UploadRequest{}) {
+		u.window.release(call.neededFrom(position))
+		data, isLast, err := u.window.part(ctx, position)
 		// grpc-go cancels asynchronously, so the end of the file could arrive first.
 		if ctx.Err() != nil {
 			return ctx.Err()
-		}
-		if err == io.EOF {
-			message.TotalByteCount = proto.Uint64(uint64(u.source.present.length))
-			u.sent, a.isSent = a.id, true
 		} else if err != nil {
 			a.isFinal = true
 			return err
 		}
-		if err := stream.Send(message); err == io.EOF {
-			// The stream takes no more, and the answer says why.
-			return stream.RecvMsg(&u.answer)
+		message.Data, position = data, position+uint64(len(data))
+		if isLast {
+			message.TotalByteCount = proto.Uint64(position)
+			u.sent, a.isSent = a.id, true
+		}
+		if err := call.send(message); err == io.EOF {
+			break
 		} else if err != nil {
 			return err
+		} else if isLast {
+			return call.stream.CloseSend()
 		}
 	}
-	if err := stream.CloseSend(); err != nil {
-		return err
+	return nil
+}
+
+// free gives up the stored pieces, even if the upload's context has ended. If no process deletes them, they expire.
+func (u *upload) free() {
+	token := u.progress.token
+	if len(token) == 0 {
+		return
 	}
-	return stream.RecvMsg(&u.answer)
-}
-
-// readPiece reads the data of one message. Unlike io.ReadFull, it returns the source's own error, so that io.EOF is
-// the only sign of a complete source.
-func readPiece(ctx context.Context, source io.Reader) ([]byte, error) {
-	piece, length := make([]byte, pieceByteCount), 0
-	for length < len(piece) && ctx.Err() == nil {
-		count, err := source.Read(piece[length:])
-		length += count
-		if err != nil {
-			return piece[:length], err
-		}
+	u.progress = uploadProgress{}
+	u.client.mutex.Lock()
+	ctx, cancel := context.WithTimeout(u.client.background, patience)
+	u.client.mutex.Unlock()
+	// Unlike perform, a search does not open a closed client again.
+	deletion := &search{
+		client: u.client, operation: operation{path: u.holder.path, isRepeatable: true}, cluster: u.holder.cluster,
+		asked: map[*process]bool{},
 	}
-	return piece[:length], nil
-}
-
-// Create stores a file from what is written to the result, as [Client.Upload] does. Close it to finish the file, and
-// check the error of Close. To give the file up, cancel the context first.
-func (c *Client) Create(ctx context.Context, path string) io.WriteCloser {
-	return c.With().Create(ctx, path)
-}
-
-// newFileWriter runs an upload of the bytes that are written to the result.
-func newFileWriter(ctx context.Context, upload func(io.Reader) error) *fileWriter {
-	reader, writer := io.Pipe()
-	result := &fileWriter{PipeWriter: writer, done: make(chan error, 1)}
-	running, stop := context.WithCancel(ctx)
 	go func() {
-		defer stop()
-		err := upload(reader)
-		reader.CloseWithError(err)
-		result.done <- err
+		defer cancel()
+		deletion.run(ctx, func(a *attempt) error {
+			request := &blocktreev1.CancelUploadRequest{Path: a.path, ResumeToken: token}
+			_, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).CancelUpload(ctx, request)
+			return err
+		})
 	}()
-	go func() {
-		// Ends an abandoned upload even if the caller never closes the file.
-		<-running.Done()
-		reader.CloseWithError(newError(running.Err()))
-	}()
-	return result
-}
-
-type fileWriter struct {
-	*io.PipeWriter
-	done chan error
-}
-
-// Close returns when the file is stored.
-func (w *fileWriter) Close() error {
-	w.PipeWriter.Close()
-	err := <-w.done
-	w.done <- err
-	return err
+	sleep(ctx, freeWaitMax)
 }

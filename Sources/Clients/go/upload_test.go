@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"math/rand"
 	"os"
 	"path/filepath"
@@ -43,32 +44,41 @@ func TestRepeatedSources(t *testing.T) {
 		io.Reader
 		io.Seeker
 	}
-	for _, cut := range []int64{0, 1, keptByteCount, keptByteCount + 1, int64(len(content)) + 1} {
+	for _, cut := range []int{0, 1, keptByteCount, keptByteCount + 1, len(content) + 1} {
 		for name, reader := range map[string]io.Reader{
 			"file":       io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))),
 			"stream":     iotest.DataErrReader(bytes.NewReader(content)),
 			"false Seek": wrapper{bytes.NewReader(content), strings.NewReader("")},
 		} {
-			source := newRepeatedSource(reader)
-			io.CopyN(io.Discard, source, cut)
-			var found []byte
-			err := source.restart()
-			if err == nil {
-				found, err = io.ReadAll(source)
-			}
+			window := &sendWindow{source: newRepeatedSource(reader)}
+			sendUnconfirmed(window, cut)
+			window.mustVerify = true
+			found, err := sendUnconfirmed(window, math.MaxInt)
 			if (err == nil) != (name == "file" || cut <= keptByteCount) || err == nil && !bytes.Equal(found, content) {
 				t.Errorf("%s after %d bytes: %d bytes, %v", name, cut, len(found), err)
 			}
 		}
 	}
 	growing := bytes.NewBufferString("first")
-	source := newRepeatedSource(growing)
-	io.ReadAll(source)
+	window := &sendWindow{source: newRepeatedSource(growing)}
+	sendUnconfirmed(window, math.MaxInt)
 	growing.WriteString(" and more")
-	must(t, source.restart())
-	if found, _ := io.ReadAll(source); string(found) != "first" {
+	if found, _ := sendUnconfirmed(window, math.MaxInt); string(found) != "first" {
 		t.Errorf("the retry of a complete upload sends %q", found)
 	}
+}
+
+// sendUnconfirmed takes bytes from a window as a call of Write does that breaks at cut.
+func sendUnconfirmed(window *sendWindow, cut int) (sent []byte, err error) {
+	call := &uploadCall{}
+	call.progress.Store(&uploadProgress{})
+	for isLast := false; !isLast && err == nil && len(sent) < cut; {
+		var data []byte
+		data, isLast, err = window.part(context.Background(), uint64(len(sent)))
+		sent = append(sent, data...)
+		window.release(call.neededFrom(uint64(len(sent))))
+	}
+	return sent, err
 }
 
 // An explicitProcess accepts only uploads that end explicitly, and answers with their stated length.

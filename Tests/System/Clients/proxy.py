@@ -9,11 +9,14 @@ import threading
 class Proxy:
     def __init__(self, address: tuple[str, int], target: tuple[str, int]) -> None:
         self._listener = socket.create_server(address)
+        #: The bytes that clients have sent through the proxy.
+        self.sent_byte_count = 0
         self._target = target
         self._lock = threading.RLock()
         self._sockets: set[socket.socket] = set()
         self._loses_answers = False
         self._refuses = False
+        self._refuses_after_cut = False
         self._bytes_until_cut: int | None = None
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -21,9 +24,9 @@ class Proxy:
         """Drops all bytes from the process, until the next cut."""
         self._loses_answers = True
 
-    def cut_after(self, byte_count: int) -> None:
+    def cut_after(self, byte_count: int, *, refuse: bool = False) -> None:
         """Cuts once, when this many further bytes have passed in either direction."""
-        self._bytes_until_cut = byte_count
+        self._refuses_after_cut, self._bytes_until_cut = refuse, byte_count
 
     @property
     def is_cut_pending(self) -> bool:
@@ -35,6 +38,10 @@ class Proxy:
             self._shut_down(*self._sockets)
             self._refuses, self._loses_answers, self._bytes_until_cut = refuse, False, None
 
+    def adopt(self, client: socket.socket) -> None:
+        """Joins an accepted connection to the process."""
+        threading.Thread(target=self._serve, args=[client], daemon=True).start()
+
     @staticmethod
     def _shut_down(*sockets: socket.socket) -> None:
         for each in sockets:
@@ -43,7 +50,7 @@ class Proxy:
 
     def _accept(self) -> None:
         while True:
-            threading.Thread(target=self._serve, args=[self._listener.accept()[0]], daemon=True).start()
+            self.adopt(self._listener.accept()[0])
 
     def _serve(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), client, socket.create_connection(self._target) as process:
@@ -63,10 +70,11 @@ class Proxy:
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(256 << 10):
                 with self._lock:
+                    self.sent_byte_count += 0 if is_answer else len(data)
                     if self._bytes_until_cut is not None:
                         self._bytes_until_cut -= len(data)
                         if self._bytes_until_cut <= 0:
-                            self.cut()
+                            self.cut(refuse=self._refuses_after_cut)
                 if not (is_answer and self._loses_answers):
                     target.sendall(data)
         self._shut_down(source, target)

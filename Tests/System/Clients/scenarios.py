@@ -20,6 +20,8 @@ from nameserver import NameServer
 from scene import Scene
 
 KIB, MIB = 1 << 10, 1 << 20
+# A client sends at most 24 MiB beyond the stored bytes, so some are stored when it has sent this many.
+BEYOND_WINDOW = 28 * MIB
 FORMER = b"the former content"
 
 Play = Callable[[Scene, Driver], None]
@@ -138,6 +140,8 @@ def retried_write_does_not_undo_a_later_one(scene: Scene, client: Driver) -> Non
     scene.put(scene.file, FORMER)
     check(b"new", "write", text="new")
     check(content, "upload", file=source)
+    source, content = scene.source(20 * KIB)
+    check(content, "stream", file=source)
 
 
 @scenario()
@@ -297,19 +301,68 @@ def check_interrupted_stream(scene: Scene, client: Driver, at: int, interrupt: C
     stream.events("paused")
     interrupt()
     stream.resume()
-    expected = FORMER if stream.error() else content
-    expect_equal(scene.content(scene.file), expected)
+    stream.succeeds()
+    expect_equal(scene.content(scene.file), content)
 
 
 @scenario()
-def interrupted_stream_is_whole_or_fails(scene: Scene, client: Driver) -> None:
-    for at in [256 * KIB, 5 * MIB]:
-        check_interrupted_stream(scene, client, at, scene.domain.proxy.cut)
+def stream_survives_an_early_interruption(scene: Scene, client: Driver) -> None:
+    check_interrupted_stream(scene, client, 256 * KIB, scene.domain.proxy.cut)
 
 
 @scenario(ReplicatedDomain)
-def stream_to_a_killed_leader_is_whole_or_fails(scene: Scene, client: Driver) -> None:
-    check_interrupted_stream(scene, client, 5 * MIB, scene.domain.kill_leader)
+def stream_survives_the_leader(scene: Scene, client: Driver) -> None:
+    check_interrupted_stream(scene, client, BEYOND_WINDOW, scene.domain.kill_leader)
+
+
+def interrupt_upload(scene: Scene, client: Driver, op: str, source: str) -> Request:
+    """Starts an upload, and returns during an outage that has begun after some bytes were stored."""
+    scene.domain.proxy.cut_after(BEYOND_WINDOW, refuse=True)
+    upload = client.start(op, scene.file, file=source)
+    eventually("the upload is interrupted", lambda: not scene.domain.proxy.is_cut_pending)
+    return upload
+
+
+@scenario()
+def uploads_resume(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(BEYOND_WINDOW + MIB + 1)
+    proxy = scene.domain.proxy
+    for op in ["upload", "stream"]:
+        upload = interrupt_upload(scene, client, op, source)
+        expect_equal(scene.names(), [])
+        proxy.sent_byte_count = 0
+        proxy.cut()
+        upload.succeeds()
+        expect(proxy.sent_byte_count < 27 * MIB, f"{op} has sent {proxy.sent_byte_count} bytes after the outage")
+        expect_equal(scene.content(scene.file), content)
+        client.do("remove", scene.file, permanent=True)
+
+
+@scenario()
+def changed_source_is_not_joined_to_its_beginning(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(BEYOND_WINDOW + 8 * MIB)
+    scene.put(scene.file, FORMER)
+    upload = interrupt_upload(scene, client, "upload", source)
+    status, changed = os.stat(source), b"new" + content[3:-3] + b"new"
+    with open(source, "r+b") as file:
+        file.write(changed)
+    os.utime(source, ns=(status.st_atime_ns, status.st_mtime_ns))
+    scene.domain.proxy.cut()
+    allowed = [FORMER] if upload.error() else [content, changed]
+    expect(scene.content(scene.file) in allowed, "the file mixes two versions of its source")
+
+
+@scenario()
+def abandoned_upload_frees_its_pieces(scene: Scene, client: Driver) -> None:
+    source, _ = scene.source(BEYOND_WINDOW)
+    scene.domain.btrpc("quota", "set", scene.directory, "1G")
+    for incident in ["cancel", "fail"]:
+        stream = client.start("stream", scene.file, file=source, at=BEYOND_WINDOW, then=incident)
+        stream.events("paused")
+        eventually("pieces are stored", lambda: scene.used_byte_count() > MIB)
+        stream.resume()
+        stream.fails(may_be_done=None)
+        eventually("the pieces are deleted", lambda: scene.used_byte_count() < MIB)
 
 
 def check_interrupted_download(scene: Scene, client: Driver, interrupt: Callable[[], None]) -> Request:
@@ -578,18 +631,34 @@ def members_found_by_dns_are_remembered(scene: Scene, _: Driver) -> None:
 
 
 @scenario()
-def read_only_memory_avoids_a_silent_address(scene: Scene, _: Driver) -> None:
-    port, silent = unused_address(scene)
+def slow_dial_finishes_while_others_are_tried(scene: Scene, _: Driver) -> None:
+    (slow, first), (silent, second) = unused_address(scene), unused_address(scene)
+    slow.listen()
+    silent.listen()
+    name_processes(scene.profile, {"/node1": first, "/other": second})
+    request = scene.connect().start("stat", "/")
+    expect(select.select([silent], [], [], HANG_SECONDS)[0], "the client has not dialled the second address")
+    # Only the first connection ever gets an answer.
+    scene.domain.proxy.adopt(slow.accept()[0])
+    request.succeeds()
+
+
+@scenario()
+def read_only_memory_tries_a_silent_address_last(scene: Scene, _: Driver) -> None:
+    (port, silent), (other_port, other) = unused_address(scene), unused_address(scene)
     port.listen()
+    other_port.listen()
     name_processes(scene.profile, {"/node1": silent})
-    member = {"path": "/node1", "address": scene.domain.address("/node1")}
-    memory = json.dumps({"origin": [silent], "members": [member], "silent": {silent: int(time.time())}})
+    members = [{"path": "/node1", "address": address} for address in (other, scene.domain.address("/node1"))]
+    memory = json.dumps({"origin": [silent], "members": members, "silent": {silent: int(time.time())}})
     file = scene.profile / "members.json"
     file.write_text(memory)
     scene.profile.chmod(0o500)
     scene.callback(scene.profile.chmod, 0o700)
-    scene.connect().do("mkdir", scene.file)
-    expect(not select.select([port], [], [], 0)[0], "the client has dialled the silent address")
+    request = scene.connect().start("mkdir", scene.file)
+    dialled = select.select([port, other_port], [], [], HANG_SECONDS)[0]
+    expect(other_port in dialled, "the client has dialled the silent address first")
+    request.succeeds()
     expect_equal(file.read_text(), memory)
 
 

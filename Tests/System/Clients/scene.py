@@ -59,6 +59,10 @@ class Scene(contextlib.ExitStack):
         """The kind and size of each item in the directory's trash."""
         return sorted((item["kind"], item["size"]) for item in self.domain.query("trash", "list", self.directory))
 
+    def used_byte_count(self) -> int:
+        """The bytes that count towards the directory's quota."""
+        return next(each["usedBytes"] for each in self.domain.query("quota", "list") if each["path"] == self.directory)
+
     def expect_download(self, client: Driver, path: str, content: bytes) -> None:
         copy = self.folder / "copy"
         copy.write_bytes(b"")

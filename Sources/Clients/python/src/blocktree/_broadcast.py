@@ -11,10 +11,10 @@ from typing import Any
 
 import grpc
 
-from ._process import LONG_HEAD_START, Process, in_dial_order
 from ._connection import Method
 from ._errors import Error, from_call, make_error, was_not_sent
 from ._messages import MARGIN, RELAY, failed_delivery, no_such_service
+from ._process import LONG_HEAD_START, Process, in_dial_order
 from .v1 import message_pb2 as messages
 
 LIST_HOSTS: Method = Method(

@@ -63,10 +63,13 @@ FIND = Method(
 class Patience:
     """The time limit for the attempts of a call. Time in which a transfer makes progress does not count."""
 
-    __slots__ = ("end", "transfers_left")
+    __slots__ = ("end", "has_progressed", "timeout", "transfers_left")
 
     def __init__(self, timeout: float, is_transfer: bool = False) -> None:
+        self.timeout: float = timeout
         self.end = time.monotonic() + timeout
+        #: Whether the running attempt has got further than all before it. The timeout then begins again.
+        self.has_progressed: bool = False
         self.transfers_left = 10 if is_transfer else 0
 
     @property
@@ -75,7 +78,9 @@ class Patience:
 
     def failed(self, begin: float) -> None:
         """Notes that an attempt has failed, and when it began."""
-        if self.transfers_left:
+        if self.has_progressed:
+            self.end, self.has_progressed = time.monotonic() + self.timeout, False
+        elif self.transfers_left:
             self.transfers_left -= 1
             self.end += time.monotonic() - begin
 
@@ -186,6 +191,8 @@ class Cluster:
             try:
                 answer = send(connection, patience.end - begin)
             except (grpc.RpcError, Error) as failure:
+                if patience.has_progressed:
+                    asked, pause, refusal_count = set(), PAUSE_MIN, 0
                 patience.failed(begin)
                 error = failure if isinstance(failure, Error) else from_call(failure)
             else:
@@ -219,7 +226,7 @@ class Cluster:
                     except Error as failure:
                         raise self._outcome(failure, may_be_done or not was_not_sent(error)) from None
                     refusal_count += is_refusal(error)
-                if not was_not_sent(error) and error.reason not in UNDONE:
+                if not was_not_sent(error) and error.reason not in UNDONE and not error._is_undone:
                     may_be_done = True
                     if not is_repeatable:
                         raise self._outcome(error, may_be_done)

@@ -44,6 +44,8 @@ class Connection:
     """A channel that counts its running calls."""
 
     def __init__(self, channel: grpc.Channel) -> None:
+        #: False after the process has refused Upload as unknown.
+        self.can_resume: bool = True
         self._channel: grpc.Channel = channel
         self._methods: dict[str, Any] = {}
         self._running: set[object] = set()

@@ -25,6 +25,7 @@ from ._profile import Profile
 from ._router import Router
 from ._source import Source
 from ._stubs import FollowingChannel
+from ._upload import Upload
 from .v1 import filesystem_pb2 as fs
 from .v1 import message_pb2 as messages
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
@@ -182,9 +183,9 @@ class Domain:
     ) -> fs.FileInfo:
         """Writes a file with bytes, with the content of an open binary file, or with what an iterable yields.
 
-        The file is as it was until all is written. With `create`, it must not exist. `mode` is for a new file. When a
-        process is gone, the source is sent again from the beginning. That needs bytes, a sequence, or a file that can
-        seek: otherwise the reason of the error is INTERRUPTED.
+        The file is as it was until all is written. With `create`, it must not exist. `mode` is for a new file. After
+        an interruption, the upload continues behind the stored bytes. The reason of the error is INTERRUPTED if the
+        source has changed by then, or if the stored bytes are gone and the source can be read only once.
 
         With `if_unchanged`, the file must still have the content that this describes, or the reason is FILE_CHANGED.
         Where a trash rule applies, the replaced content stays as a version, unless `permanent` is set.
@@ -196,7 +197,7 @@ class Domain:
                 raise ValueError("if_unchanged needs the description of an existing file, and excludes create")
             header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
             header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
-        return _files.write(self._router, self.timeout, os.fsdecode(path), source, header)
+        return Upload(self._router, self.timeout, source, header).run(os.fsdecode(path))
 
     def append(self, path: Path, source: Source, *, mode: int | None = None) -> fs.FileInfo:
         """Appends bytes to a file, and creates it if it does not exist. Up to 1 MiB are added in one atomic step."""
@@ -329,7 +330,8 @@ def connect(
     """Connects to a domain by a profile folder. By default, this is the one that `btrpc` uses.
 
     `process` and `address` name another process to begin with, such as "/site/nas1" at "127.0.0.1:7000", where
-    `btrpc forward /site/nas1` leads to it. `timeout` is in seconds, for each call.
+    `btrpc forward /site/nas1` leads to it. `timeout` is in seconds, for each call, or for each outage during a
+    transfer.
     """
     if not isinstance(profile, Profile):
         profile = Profile(profile)

@@ -53,6 +53,8 @@ class Error(Exception):
     may_be_done: bool = False
     # Whether no process could be reached. Processes of another directory may still answer.
     _is_unreachable: bool = False
+    # Whether the attempt has ended before its request was complete, so that no process can apply it.
+    _is_undone: bool = False
     # For the subclasses that are an OSError, too.
     _errno: int = 0
     _path: str = ""

@@ -4,35 +4,24 @@
 from __future__ import annotations
 
 import io
-import os
-import stat
-import threading
-from collections.abc import Iterator
 from typing import Any
 
 import grpc
 
-from ._cluster import FILES
+from ._cluster import FILES, Patience
 from ._connection import Connection, Method, Stream
 from ._errors import Error, from_message, make_error
 from ._router import Router
-from ._source import Source, SourceReader, interrupted
+from ._source import Source, SourceReader
 from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
 
 READ = Method("unary_stream", FILES + "Read", fs.ReadRequest.SerializeToString, fs.ReadResponse.FromString)
-WRITE = Method("stream_unary", FILES + "Write", fs.WriteRequest.SerializeToString, fs.WriteResponse.FromString)
 SESSION = Method(
     "stream_stream",
     FILES + "Session",
     fs.FilesystemServiceSessionRequest.SerializeToString,
     fs.FilesystemServiceSessionResponse.FromString,
-)
-STAT_FILESYSTEM = Method(
-    "unary_unary",
-    FILES + "StatFilesystem",
-    fs.StatFilesystemRequest.SerializeToString,
-    fs.StatFilesystemResponse.FromString,
 )
 
 # Bytes in a message: this size gives the best throughput.
@@ -41,134 +30,6 @@ PIECE = 128 << 10
 STEP = 1 << 20
 # Bytes a second on the slowest supported link. gRPC shows no progress within a message, so it gets time for this rate.
 RATE_MIN: int = 8 << 10
-
-
-def remaining_length(source: Any) -> int | None:
-    """The number of bytes that a source will yield; None if only reading it can tell."""
-    parts = source if isinstance(source, (list, tuple)) else [source]
-    if all(isinstance(part, (bytes, bytearray, memoryview)) for part in parts):
-        return sum(memoryview(part).nbytes for part in parts)
-    if isinstance(source, io.BytesIO):
-        return max(len(source.getvalue()) - source.tell(), 0)
-    # Other objects with a descriptor, such as a GzipFile, do not yield the bytes of that file.
-    if isinstance(getattr(source, "raw", source), io.FileIO):
-        status = os.fstat(source.fileno())
-        if stat.S_ISREG(status.st_mode) and source.seekable():
-            return max(status.st_size - source.tell(), 0)
-    return None
-
-
-class SourceFailed(Exception):
-    """The source of an upload could not be read. `Upload.failure` has the cause."""
-
-
-class Upload:
-    """A source of data for one or more attempts."""
-
-    def __init__(self, source: Source) -> None:
-        self.reader = SourceReader(source, PIECE)
-        #: Whether any data was read.
-        self.has_begun = False
-        #: Whether the last attempt has read all data.
-        self.has_ended = False
-        #: The exception from reading the source, or the reason why it cannot be read again.
-        self.failure: BaseException | None = None
-        # gRPC reads in a separate thread, which may still be reading for an attempt that has failed.
-        self._lock = threading.Lock()
-        self._attempt: object = None
-
-    def send(self, connection: Connection, header: fs.WriteHeader) -> fs.FileInfo:
-        """Makes one attempt."""
-        if not self.reader.is_repeatable and self._was_read():
-            self.failure = interrupted("the source cannot be read again")
-            raise SourceFailed
-        attempt = self._attempt = threading.Event()
-        calls: list[Any] = []
-
-        def requests() -> Iterator[fs.WriteRequest]:
-            pieces = None
-            byte_count = 0
-            message = fs.WriteRequest(header=header)
-            while True:
-                with self._lock:
-                    if self._attempt is not attempt:
-                        return
-                    try:
-                        self.has_begun = True
-                        pieces = pieces or self.reader.pieces()
-                        piece = next(pieces, None)
-                        # Only the last piece is short, but the reader can still fail after it.
-                        is_last = piece is None or len(piece) < PIECE and next(pieces, None) is None
-                        self.has_ended = is_last
-                    except BaseException as error:
-                        # Ending the stream normally would store an incomplete file.
-                        self.failure = error
-                        attempt.wait()
-                        calls[0].cancel()
-                        return
-                if piece is not None:
-                    message.data = piece
-                    byte_count += len(piece)
-                if is_last:
-                    message.total_byte_count = byte_count
-                yield message
-                if is_last:
-                    return
-                message = fs.WriteRequest()
-
-        call = connection.begin(WRITE, requests())
-        calls.append(call)
-        attempt.set()
-        try:
-            return call.result().info
-        except grpc.FutureCancelledError:
-            if self.failure:
-                raise SourceFailed from None
-            raise
-        finally:
-            # Has an effect only if the program was interrupted.
-            call.cancel()
-            self._attempt = None
-
-    def _was_read(self) -> bool:
-        if self.has_begun:
-            return True
-        # The thread of an earlier attempt may not have started yet.
-        with self._lock:
-            return self.has_begun
-
-
-def write(router: Router, timeout: float, path: str, source: Source, header: fs.WriteHeader) -> fs.FileInfo:
-    """Writes a whole file. The old content stays until this returns."""
-    upload = Upload(source)
-    length = remaining_length(source)
-    if not upload.reader.is_repeatable:
-        path = settle(router, timeout, path)
-
-    # The id with which the whole file was sent.
-    sent: OperationId | None = None
-
-    def send(connection: Connection, path: str, operation: OperationId | None, _: float) -> fs.FileInfo:
-        nonlocal sent
-        message = fs.WriteHeader(path=path, operation=operation, is_first_attempt=operation is not sent)
-        message.MergeFrom(header)
-        message.ends_explicitly = True
-        if length is not None:
-            message.announced_byte_count = length
-        try:
-            return upload.send(connection, message)
-        finally:
-            if upload.has_ended:
-                sent = operation
-
-    try:
-        return router.call(path, send, timeout, changes=True, is_transfer=True)
-    except SourceFailed:
-        assert upload.failure
-        if isinstance(upload.failure, Error):
-            # The file is stored when the end of the stream has arrived.
-            upload.failure.may_be_done = sent is not None
-        raise upload.failure from None
 
 
 def append(router: Router, timeout: float, path: str, source: Source, mode: int | None) -> fs.FileInfo:
@@ -197,28 +58,7 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
             raise from_message(result.failure)
         return result.info
 
-    return router.call(path, send, timeout, changes=True, is_transfer=len(data) > PIECE)
-
-
-def settle(router: Router, timeout: float, path: str) -> str:
-    """Finds the processes that serve a path, before something is sent that cannot be sent twice.
-
-    Returns where symbolic links lead.
-    """
-    found = path
-
-    def send(connection: Connection, path: str, _: OperationId | None, left: float) -> None:
-        nonlocal found
-        found = path
-        connection.call(STAT_FILESYSTEM)(fs.StatFilesystemRequest(path=path), timeout=left)
-
-    try:
-        router.call(path, send, timeout)
-    except Error as error:
-        # Any other answer means that these are the right processes.
-        if error.code is grpc.StatusCode.UNAVAILABLE or error.reason == "REDIRECTED":
-            raise
-    return found
+    return router.call(path, send, Patience(timeout, is_transfer=len(data) > PIECE), changes=True)
 
 
 class Download(io.RawIOBase):

@@ -157,10 +157,9 @@ class Router:
         self,
         path: str,
         send: Callable[[Connection, str, OperationId | None, float], Answer],
-        timeout: float,
+        timeout: float | Patience,
         *,
         changes: bool = False,
-        is_transfer: bool = False,
         is_repeatable: bool = True,
         can_cancel: bool = True,
         common: str | None = None,
@@ -173,7 +172,7 @@ class Router:
         `can_cancel` tells whether `send` passes that id to the filesystem service, which can cancel the change.
         `process` is the path of the process to ask first, for a call without a path.
         """
-        patience = Patience(timeout, is_transfer)
+        patience = timeout if isinstance(timeout, Patience) else Patience(timeout)
         original = path
         cluster = self.cluster_of(process) if path == "" else self.cluster(common or path)
         # The directories that have redirected the present path, and the number of redirects in all.

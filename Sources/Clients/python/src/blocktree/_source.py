@@ -5,6 +5,9 @@ from __future__ import annotations
 
 import errno
 import http.client
+import io
+import os
+import stat
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeAlias
@@ -61,25 +64,55 @@ def read_parts(file: Readable, size: int) -> Iterator[bytes]:
         raise http.client.IncompleteRead(b"", file.length)
 
 
+def file_status(source: Any) -> os.stat_result | None:
+    """The status of a source that is a regular local file."""
+    # Other objects with a descriptor, such as a GzipFile, do not yield the bytes of that file.
+    if not isinstance(getattr(source, "raw", source), io.FileIO):
+        return None
+    status = os.fstat(source.fileno())
+    return status if stat.S_ISREG(status.st_mode) else None
+
+
+def change_stamp(source: Any) -> tuple[int, int, int] | None:
+    """A value that changes with the content of a source; None if only reading can tell."""
+    # On Windows, st_ctime is the time of creation.
+    status = file_status(source) if os.name == "posix" else None
+    return (status.st_size, status.st_mtime_ns, status.st_ctime_ns) if status else None
+
+
+def remaining_length(source: Any) -> int | None:
+    """The number of bytes that a source will yield; None if only reading it can tell."""
+    parts = source if isinstance(source, (list, tuple)) else [source]
+    if all(isinstance(part, (bytes, bytearray, memoryview)) for part in parts):
+        return sum(memoryview(part).nbytes for part in parts)
+    if isinstance(source, io.BytesIO):
+        return max(len(source.getvalue()) - source.tell(), 0)
+    if (status := file_status(source)) and source.seekable():
+        return max(status.st_size - int(source.tell()), 0)
+    return None
+
+
 def interrupted(why: str) -> Error:
     return make_error(f"the upload was interrupted, and {why}", grpc.StatusCode.ABORTED, "INTERRUPTED")
 
 
 class SourceReader:
-    """Reads a source in pieces, once for each attempt."""
+    """Reads a source in pieces. Each pass yields the same bytes, or fails."""
 
-    def __init__(self, source: Source, piece_size: int) -> None:
+    def __init__(self, source: Source, piece_size: int, can_change: bool = True) -> None:
         is_buffer = isinstance(source, (str, bytes, bytearray, memoryview))
         self._source: Any = [as_bytes(source)] if is_buffer else source
-        self._can_change: bool = not isinstance(source, bytes)
-        self._piece_size: int = piece_size
+        self.piece_size: int = piece_size
         self._is_file: bool = hasattr(source, "read")
         self._start: int | None = self._position() if self._is_file else None
         #: Whether the source can be read again. Other iterables than sequences may wrap a generator.
         self.is_repeatable: bool = self._start is not None if self._is_file else isinstance(self._source, Sequence)
-        # The number of pieces in the longest attempt, and their checksum.
-        self._piece_count: int = 0
+        self._compares: bool = self.is_repeatable and can_change and not isinstance(source, bytes)
+        self._stamp: object = change_stamp(source)
+        # The number of bytes in the longest pass, their checksum, and whether the source has ended there.
+        self._length: int = 0
         self._checksum: int = 0
+        self._has_ended: bool = False
 
     def _position(self) -> int | None:
         try:
@@ -88,21 +121,29 @@ class SourceReader:
             return None
 
     def pieces(self) -> Iterator[bytes]:
-        """Reads from the beginning. Raises Error if the data differs from that of an earlier attempt."""
+        """Reads from the beginning. Raises Error if the data differs from that of an earlier pass."""
         if self._start is not None:
             self._source.seek(self._start)
-        parts = read_parts(self._source, self._piece_size) if self._is_file else self._source
-        pieces = cut(parts, self._piece_size)
-        return self._compared(pieces) if self.is_repeatable and self._can_change else pieces
+        parts = read_parts(self._source, self.piece_size) if self._is_file else self._source
+        pieces = cut(parts, self.piece_size)
+        yield from self._compared(pieces) if self._compares else pieces
+
+    def verify(self) -> None:
+        """Raises Error if a source that was read to its end has other content now."""
+        if self._compares and (self._stamp is None or self._stamp != change_stamp(self._source)):
+            for _ in self.pieces():
+                pass
 
     def _compared(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
-        count = checksum = 0
-        for count, piece in enumerate(pieces, 1):
-            checksum = zlib.crc32(piece, checksum)
-            if count > self._piece_count:
-                self._piece_count, self._checksum = count, checksum
-            elif count == self._piece_count and checksum != self._checksum:
+        length = checksum = 0
+        for whole in pieces:
+            piece = whole[: self._length - length] if self._has_ended else whole
+            length, checksum = length + len(piece), zlib.crc32(piece, checksum)
+            if length > self._length:
+                self._length, self._checksum, self._has_ended = length, checksum, len(piece) < self.piece_size
+            elif not piece or (length == self._length and checksum != self._checksum):
                 break
             yield piece
-        if (count, checksum) != (self._piece_count, self._checksum):
+        if (length, checksum) != (self._length, self._checksum):
             raise interrupted("the source has changed since")
+        self._has_ended = True

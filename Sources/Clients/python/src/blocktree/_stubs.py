@@ -20,6 +20,7 @@ READING = {
     "/blocktree.v1.FilesystemService/" + name
     for name in [
         "CancelOperation",
+        "CancelUpload",
         "FindFileLock",
         "KeepFiles",
         "List",

@@ -46,3 +46,13 @@ def test_a_retry_notices_a_source_that_has_not_rewound(content):
     next(reader.pieces())
     with pytest.raises(blocktree.Error, match="INTERRUPTED"):
         list(reader.pieces())
+
+
+@pytest.mark.parametrize("content", [b"", b"1234", b"123456"])
+def test_a_source_that_grows_after_its_end_gives_the_same_bytes(content):
+    parts = [content]
+    reader = SourceReader(parts, 4)
+    list(reader.pieces())
+    parts.append(b"appended")
+    reader.verify()
+    assert b"".join(reader.pieces()) == content

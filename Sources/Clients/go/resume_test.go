@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package blocktree
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"math/rand"
+	"strconv"
+	"strings"
+	"testing"
+
+	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc/codes"
+)
+
+// A resumingProcess fails each Upload as its script says. A token is the stored length.
+type resumingProcess struct {
+	scriptedProcess
+	script  []string
+	source  []byte
+	content []byte
+}
+
+func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServer) error {
+	message, err := stream.Recv()
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	step := "finish"
+	if len(p.script) > 0 {
+		step, p.script = p.script[0], p.script[1:]
+	}
+	start, _ := strconv.Atoi(string(message.GetResumeToken()))
+	switch step {
+	case "old":
+		return &Error{Code: codes.Unimplemented}
+	case "gone":
+		return &Error{Code: codes.FailedPrecondition, Reason: reasonUploadGone}
+	case "change":
+		p.source[0]++
+	}
+	for p.content = p.content[:start]; err == nil; message, err = stream.Recv() {
+		p.content = append(p.content, message.Data...)
+		if stored := start + 300_000; step != "finish" && len(p.content) >= stored {
+			stream.Send(&blocktreev1.UploadResponse{ResumeToken: []byte(strconv.Itoa(stored)), StoredByteCount: uint64(stored)})
+			return &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}
+		} else if message.TotalByteCount != nil {
+			p.calls = append(p.calls, "from "+strconv.Itoa(start))
+			return stream.Send(&blocktreev1.UploadResponse{Info: &blocktreev1.FileInfo{Size: *message.TotalByteCount}})
+		}
+	}
+	return err
+}
+
+func (p *resumingProcess) Write(stream blocktreev1.FilesystemService_WriteServer) error {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.calls, p.content = append(p.calls, "write"), nil
+	for message, err := stream.Recv(); err == nil; message, err = stream.Recv() {
+		p.content = append(p.content, message.Data...)
+	}
+	return stream.SendAndClose(&blocktreev1.WriteResponse{Info: &blocktreev1.FileInfo{Size: uint64(len(p.content))}})
+}
+
+func (p *resumingProcess) CancelUpload(
+	context.Context, *blocktreev1.CancelUploadRequest,
+) (*blocktreev1.CancelUploadResponse, error) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.calls = append(p.calls, "free")
+	return &blocktreev1.CancelUploadResponse{}, nil
+}
+
+func TestResumedUploads(t *testing.T) {
+	// Longer than the window, so that the first call cannot reach the end.
+	content := make([]byte, windowByteCount+500_000)
+	rand.New(rand.NewSource(1)).Read(content)
+	for _, expected := range []struct {
+		script  string
+		size    int
+		canSeek bool
+		calls   string
+	}{
+		{"break break", len(content), true, "from 600000"},
+		{"break break", len(content), false, "from 600000"},
+		{"break gone", 2 << 20, true, "free from 0"},
+		{"break gone", 2 << 20, false, "free"},
+		{"gone", 2 << 20, false, "from 0"},
+		{"change break", len(content), true, "free"},
+		{"old", len(content), false, "write"},
+	} {
+		process := &resumingProcess{script: strings.Fields(expected.script), source: content[:expected.size]}
+		var source io.Reader = bytes.NewReader(process.source)
+		if !expected.canSeek {
+			source = io.MultiReader(source)
+		}
+		info, err := newScriptedClient(t, process).Upload(limited(t), "/file", source)
+		process.mutex.Lock()
+		isWhole := err == nil && info.Size() == int64(expected.size) && bytes.Equal(process.content, process.source)
+		if calls := strings.Join(process.calls, " "); calls != expected.calls || isWhole == (calls == "free") {
+			t.Errorf("%+v: the calls are %q, and the result is %v", expected, calls, err)
+		}
+		process.mutex.Unlock()
+	}
+}
+
+func TestUnconfirmedBytesAreLimited(t *testing.T) {
+	call := &uploadCall{canResume: true, ended: make(chan struct{})}
+	call.progress.Store(&uploadProgress{stored: 5})
+	close(call.ended)
+	if !call.awaitRoom(windowByteCount+4) || call.awaitRoom(windowByteCount+5) {
+		t.Error("the window does not begin at the stored bytes")
+	}
+}

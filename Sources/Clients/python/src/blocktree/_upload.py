@@ -1,0 +1,169 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Stores a whole file, and continues after its stored bytes when a call breaks."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+from collections.abc import Iterator
+from typing import Any
+
+import grpc
+
+from ._cluster import FILES, Patience
+from ._connection import Connection, Method, Stream
+from ._errors import UNDONE, Error, Unavailable, make_error
+from ._files import PIECE, OpenedFile
+from ._router import Router
+from ._source import Source, SourceReader, remaining_length
+from ._window import SendWindow
+from .v1 import filesystem_pb2 as fs
+from .v1.types_pb2 import OperationId
+
+UPLOAD: Method = Method(
+    "stream_stream", FILES + "Upload", fs.UploadRequest.SerializeToString, fs.UploadResponse.FromString
+)
+# On the wire, a single answer is a stream, too.
+WRITE: Method = Method("stream_stream", FILES + "Write", fs.WriteRequest.SerializeToString, fs.WriteResponse.FromString)
+CANCEL_UPLOAD: Method = Method(
+    "unary_unary", FILES + "CancelUpload", fs.CancelUploadRequest.SerializeToString, fs.CancelUploadResponse.FromString
+)
+
+# Files of up to this size are sent again as a whole.
+SMALL: int = 1 << 20
+# How often an upload begins again because its pieces are gone.
+RESTART_COUNT_MAX: int = 3
+# How often an upload skips a process that cannot resume, before it begins again there.
+SKIP_COUNT_MAX: int = 16
+# Seconds for freeing the pieces: behind the data that is still in transit, and after no process has answered.
+CANCEL_TIMEOUT: float = 10.0
+OUTAGE_CANCEL_TIMEOUT: float = 1.0
+
+
+class SourceError(Exception):
+    """Carries the failure of a source past the retries of calls."""
+
+    def __init__(self, cause: BaseException) -> None:
+        self.cause: BaseException = cause
+
+
+class Upload:
+    """Sends a file to one process after the other. The old content stays until `run` returns."""
+
+    def __init__(self, router: Router, timeout: float, source: Source, header: fs.WriteHeader) -> None:
+        self._router: Router = router
+        self._patience: Patience = Patience(timeout, is_transfer=True)
+        self._reader: SourceReader = SourceReader(source, PIECE, can_change=not isinstance(source, OpenedFile))
+        self._window: SendWindow = SendWindow(self._reader)
+        length = remaining_length(source)
+        self._is_small: bool = length is not None and length <= SMALL
+        self._header: fs.WriteHeader = fs.WriteHeader(ends_explicitly=True, announced_byte_count=length)
+        self._header.MergeFrom(header)
+        self._token: bytes = b""
+        self._stored: int = 0
+        self._received: int = 0
+        # The id with which the end of the file was sent.
+        self._sent: OperationId | None = None
+        self._restart_count: int = 0
+        self._skip_count: int = 0
+
+    def run(self, path: str) -> fs.FileInfo:
+        try:
+            return self._router.call(path, self._attempt, self._patience, changes=True)
+        except SourceError as error:
+            self._free(CANCEL_TIMEOUT)
+            if isinstance(error.cause, Error):
+                error.cause.may_be_done = self._sent is not None
+            raise error.cause from None
+        except BaseException as error:
+            self._free(OUTAGE_CANCEL_TIMEOUT if isinstance(error, Unavailable) else CANCEL_TIMEOUT)
+            raise
+
+    def _attempt(self, connection: Connection, path: str, operation: OperationId | None, _: float) -> fs.FileInfo:
+        self._header.path = path
+        try:
+            return self._send(connection, operation)
+        except Error as error:
+            error._is_undone = operation is not self._sent
+            self._window.must_verify |= self._stored > 0 or error.reason not in UNDONE
+            raise
+
+    def _send(self, connection: Connection, operation: OperationId | None) -> fs.FileInfo:
+        while operation is not None and not self._is_small and connection.can_resume:
+            try:
+                return self._call(connection, UPLOAD, operation)
+            except Error as error:
+                if error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
+                    connection.can_resume = False
+                elif error.reason == "UPLOAD_GONE" and self._restart_count < RESTART_COUNT_MAX:
+                    self._restart_count += 1
+                    self._free(CANCEL_TIMEOUT)
+                else:
+                    raise
+        if self._stored and (self._skip_count < SKIP_COUNT_MAX or not self._reader.is_repeatable):
+            self._skip_count += 1
+            raise make_error("the process cannot resume uploads; upgrade it", grpc.StatusCode.UNAVAILABLE, "BUSY")
+        self._free(OUTAGE_CANCEL_TIMEOUT)
+        return self._call(connection, WRITE, operation)
+
+    def _call(self, connection: Connection, method: Method, operation: OperationId | None) -> fs.FileInfo:
+        parts = self._window.begin(self._stored, is_confirmed=method is UPLOAD)
+        first: Any = fs.UploadRequest(resume_token=self._token) if method is UPLOAD else fs.WriteRequest()
+        first.header.CopyFrom(fs.WriteHeader(operation=operation, is_first_attempt=operation is not self._sent))
+        first.header.MergeFrom(self._header)
+        begun: queue.SimpleQueue[Stream] = queue.SimpleQueue()
+
+        def requests(message: Any) -> Iterator[Any]:
+            for data, total in parts:
+                message.data = data
+                if total is not None:
+                    message.total_byte_count, self._sent = total, operation
+                    yield message
+                    return
+                yield message
+                message = type(message)()
+            # An earlier release would store an incomplete file if the stream ended normally.
+            begun.get().cancel()
+
+        stream = Stream(connection, method, requests(first))
+        try:
+            begun.put(stream)
+            return self._receive(stream)
+        except Error:
+            if self._window.failure is not None:
+                raise SourceError(self._window.failure) from None
+            raise
+        finally:
+            stream.cancel()
+            self._window.stop()
+
+    def _receive(self, stream: Stream) -> fs.FileInfo:
+        info: fs.FileInfo | None = None
+        for response in iter(stream.next, None):
+            if response.HasField("info"):
+                info = response.info
+            elif isinstance(response, fs.UploadResponse):
+                self._note(response)
+        if info is None:
+            raise make_error("the process ended the upload without a result", grpc.StatusCode.INTERNAL)
+        return info
+
+    def _note(self, progress: fs.UploadResponse) -> None:
+        former = (self._stored, self._received)
+        if progress.resume_token and self._stored <= progress.stored_byte_count <= self._window.end:
+            self._token, self._stored = progress.resume_token, progress.stored_byte_count
+            self._window.confirm(self._stored)
+        self._received = max(self._received, progress.received_byte_count)
+        self._patience.has_progressed |= former != (self._stored, self._received)
+
+    def _free(self, timeout: float) -> None:
+        """Gives up the stored pieces. If no process can delete them now, they expire."""
+        if not self._token:
+            return
+        token, self._token, self._stored, self._received = self._token, b"", 0, 0
+
+        def send(connection: Connection, path: str, _: OperationId | None, left: float) -> None:
+            connection.call(CANCEL_UPLOAD)(fs.CancelUploadRequest(path=path, resume_token=token), timeout=left)
+
+        with contextlib.suppress(Error):
+            self._router.call(self._header.path, send, timeout)

@@ -1,0 +1,110 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Uploads resume, begin again or fail, at a process that follows a script."""
+
+import io
+import random
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import blocktree
+import grpc
+import pytest
+from blocktree._cluster import Patience
+from blocktree._window import WINDOW
+from blocktree.v1 import filesystem_pb2 as fs
+from blocktree.v1 import filesystem_pb2_grpc as stubs
+from google.rpc import error_details_pb2, status_pb2
+from grpc_status import rpc_status
+
+STEP = 300_000
+SHORT, LONG = 2 << 20, WINDOW + 500_000
+CONTENT = random.Random(1).randbytes(LONG)
+
+
+class ResumingProcess(stubs.FilesystemServiceServicer):
+    """A token is the stored length."""
+
+    def __init__(self, script, source):
+        self.script, self.source = iter(script.split()), source
+        self.content, self.calls = bytearray(), []
+
+    def OpenSession(self, request, context):
+        return fs.FilesystemServiceOpenSessionResponse(session=bytes(16))
+
+    def Upload(self, requests, context):
+        message, step = next(requests), next(self.script, "finish")
+        start = int(message.resume_token or 0)
+        if step == "old":
+            context.abort(grpc.StatusCode.UNIMPLEMENTED, "")
+        if step == "gone":
+            status = status_pb2.Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0])
+            status.details.add().Pack(error_details_pb2.ErrorInfo(domain="blocktree", reason="UPLOAD_GONE"))
+            context.abort_with_status(rpc_status.to_status(status))
+        if step == "change":
+            self.source.getbuffer()[0] ^= 1
+        self.content[start:] = message.data
+        for message in requests:
+            self.content += message.data
+            if step != "finish" and len(self.content) >= start + STEP:
+                yield fs.UploadResponse(resume_token=b"%d" % (start + STEP), stored_byte_count=start + STEP)
+                context.abort(grpc.StatusCode.UNAVAILABLE, "")
+        if message.HasField("total_byte_count"):
+            self.calls.append(f"from {start}")
+            yield fs.UploadResponse(info=fs.FileInfo(size=message.total_byte_count))
+
+    def Write(self, requests, context):
+        self.calls.append("write")
+        self.content = b"".join(message.data for message in requests)
+        return fs.WriteResponse(info=fs.FileInfo(size=len(self.content)))
+
+    def CancelUpload(self, request, context):
+        self.calls.append("free")
+        return fs.CancelUploadResponse()
+
+
+@pytest.mark.parametrize(
+    ("script", "size", "can_seek", "calls"),
+    [
+        ("break break", LONG, True, "from 600000"),
+        ("break break", LONG, False, "from 600000"),
+        ("break gone", SHORT, True, "free from 0"),
+        ("break gone", SHORT, False, "free"),
+        ("gone", SHORT, False, "from 0"),
+        ("change break", LONG, True, "free"),
+        ("old", LONG, False, "write"),
+        ("break old", SHORT, True, "free write"),
+    ],
+)
+def test_scripted_upload(request, monkeypatch, script, size, can_seek, calls):
+    monkeypatch.setattr("blocktree._upload.SKIP_COUNT_MAX", 2)
+    file = io.BytesIO(CONTENT[:size])
+    process, server = ResumingProcess(script, file), grpc.server(ThreadPoolExecutor(4))
+    stubs.add_FilesystemServiceServicer_to_server(process, server)
+    address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    server.start()
+    request.addfinalizer(lambda: server.stop(None).wait())
+    profile = SimpleNamespace(is_anonymous=False, dns=None, processes={}, check_credential=lambda: None)
+    profile.channel = lambda *_: grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
+    source = file if can_seek else SimpleNamespace(read=file.read)
+    with blocktree.Domain(profile, process="/process", address=address, timeout=300) as domain:
+        if calls == "free":
+            with pytest.raises(blocktree.Error, match="INTERRUPTED"):
+                domain.write("/file", source)
+        else:
+            assert domain.write("/file", source).size == size
+            assert process.content == CONTENT[:size]
+    assert " ".join(process.calls) == calls
+
+
+def test_progress_renews_the_timeout(monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: now)
+    monkeypatch.setattr("blocktree._cluster.time", clock)
+    now = 0
+    patience = Patience(30, is_transfer=True)
+    for now in range(100, 5000, 100):
+        patience.has_progressed = True
+        patience.failed(begin=now - 1)
+        assert patience.left == 30
+    now += 31
+    patience.failed(begin=now)
+    assert patience.left < 0
