@@ -81,7 +81,7 @@ let package = Package(
     .library(name: "BlocktreeClient", targets: ["BlocktreeClient", "BlocktreeSchema"]),
     // Swift's distributed actors over the client.
     .library(name: "BlocktreeActors", targets: ["BlocktreeActors"]),
-    // Consensus. Other packages can use it, too, because it depends on no other module.
+    // Consensus. Other packages can use it, too, because it depends on no other package.
     .library(name: "Raft", targets: ["Raft"]),
   ],
   dependencies: [
@@ -113,6 +113,7 @@ package.targets += folder(
   [
     module("Actors", ["Support"]),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
+    module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("Support", []),
     module("Telemetry", [.coreMetrics]),
@@ -219,13 +220,15 @@ package.targets += folder(
     module(
       "Filesystem",
       [
-        "Actors", "BlocktreeSchema", "Inodes", "SectorStore", "Sectors", "Support", "Traces", "Transport", "Trust",
+        "Actors", "BlocktreeSchema", "Inodes", "Pacing", "SectorStore", "Sectors", "Support", "Traces", "Transport",
+        "Trust",
         .crypto, .deque, .grpcCore, .grpcProtobuf, .hashTree, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
     module(
       "Node",
       [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Links", "Raft", "Relay",
+        "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Links", "Pacing", "Raft",
+        "Relay",
         "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support", "Telemetry", "Traces",
         "Transport", "Trust", .configuration, .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging, .nioCore,
         .nioHTTP1, .nioPosix, .nioSSL, .protobuf, .system,
@@ -240,7 +243,8 @@ package.targets += folder(
     module(
       "Sectors",
       [
-        "BlocktreeSchema", "Inodes", "Raft", "Replication", "SectorStore", "Support", "Traces", "Transport", "Trust",
+        "BlocktreeSchema", "Inodes", "Pacing", "Raft", "Replication", "SectorStore", "Support", "Traces", "Transport",
+        "Trust",
         .grpcCore, .grpcProtobuf, .protobuf,
       ], settings: directing),
   ])
@@ -248,8 +252,8 @@ package.targets += folder(
 package.targets += folder(
   "Sources/Storage",
   [
-    module("Raft", []),
-    module("Replication", ["Raft", "SectorStore", "Support"]),
+    module("Raft", ["Pacing"]),
+    module("Replication", ["Pacing", "Raft", "SectorStore", "Support"]),
     module("SectorStore", ["Support", .crypto, .grdb, .sqlite]),
   ])
 
@@ -261,11 +265,11 @@ package.targets += folder(
     // The kernel's protocol for filesystems in user space.
     module("FUSE", [.nioCore, .nioPosix]),
     // Mounts directories of a domain as folders.
-    module("Mount", ["BlocktreeClient", "FUSE", "Support", "Trust", .crypto], settings: directing),
+    module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto], settings: directing),
     // JSON for protobuf messages whose types are known only at run time.
     module("ProtobufJSON", [.protobuf], settings: directing),
     // Copies, moves, removes and walks trees of files.
-    module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Trust"], settings: directing),
+    module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Pacing", "Trust"], settings: directing),
     // A page in the browser, and WebDAV.
     module(
       "Web",
@@ -296,7 +300,8 @@ package.targets += folder(
     tests(
       "FilesystemTests",
       [
-        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "SectorStore", "Sectors", "TestClusters", "TestDomains",
+        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "Pacing", "SectorStore", "Sectors", "TestClusters",
+        "TestDomains",
         "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ]),
     tests("FUSETests", ["BlocktreeClient", "FUSE", "TestSupport", .nioCore, .nioPosix]),
@@ -307,7 +312,7 @@ package.targets += folder(
         "BlocktreeSchema", "Links", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf,
         .logging, .nioCore, .nioEmbedded, .nioPosix, .protobuf,
       ]),
-    tests("MountTests", ["BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "TestSupport", "Trust"]),
+    tests("MountTests", ["BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Pacing", "TestSupport", "Trust"]),
     tests(
       "NodeTests",
       [
@@ -315,6 +320,7 @@ package.targets += folder(
         "Node", "Relay", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust",
         "btnode", "btrpc", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
+    tests("PacingTests", ["Pacing"]),
     tests("ProtobufJSONTests", ["ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
     tests("RaftTests", ["Raft"]),
     tests(
@@ -375,7 +381,7 @@ package.targets += folder(
     // simulated clients record.
     module("Linearizability", []),
     tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
-    module("RaftSimulation", ["Linearizability", "Raft"]),
+    module("RaftSimulation", ["Linearizability", "Pacing", "Raft"]),
     tests("RaftSimulationTests", ["Raft", "RaftSimulation", "TestSupport"]),
     program(
       "simulate", ["Raft", "RaftSimulation"], settings: strict),

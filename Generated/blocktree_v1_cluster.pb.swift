@@ -440,11 +440,45 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._capabilities = newValue}
   }
 
+  /// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner.
+  /// Absent from earlier releases.
+  public var nearerMember: Blocktree_V1_ClusterNearerMember {
+    get {_storage._nearerMember ?? Blocktree_V1_ClusterNearerMember()}
+    set {_uniqueStorage()._nearerMember = newValue}
+  }
+  /// Returns true if `nearerMember` has been explicitly set.
+  public var hasNearerMember: Bool {_storage._nearerMember != nil}
+  /// Clears the value of `nearerMember`. Subsequent reads from it will return its default value.
+  public mutating func clearNearerMember() {_uniqueStorage()._nearerMember = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A member that would commit much faster than the leader. It takes over after a minute.
+public nonisolated struct Blocktree_V1_ClusterNearerMember: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The member id.
+  public var member: UInt64 = 0
+
+  /// The round trip in which the member reaches a majority, in microseconds.
+  public var roundTripUs: UInt64 = 0
+
+  /// The round trip in which the leader reaches a majority, in microseconds.
+  public var leaderRoundTripUs: UInt64 = 0
+
+  /// Whether the leader stays for now, because TransferLeadership has chosen it within the last hour.
+  public var isLeaderHeld: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// The leader of a cluster.
@@ -955,7 +989,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -984,6 +1018,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _formatLevel: UInt32 = 0
     var _supportedFormatLevel: UInt32 = 0
     var _capabilities: UInt32 = 0
+    var _nearerMember: Blocktree_V1_ClusterNearerMember? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1020,6 +1055,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _formatLevel = source._formatLevel
       _supportedFormatLevel = source._supportedFormatLevel
       _capabilities = source._capabilities
+      _nearerMember = source._nearerMember
     }
   }
 
@@ -1064,6 +1100,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 24: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
         case 25: try { try decoder.decodeSingularUInt32Field(value: &_storage._supportedFormatLevel) }()
         case 26: try { try decoder.decodeSingularUInt32Field(value: &_storage._capabilities) }()
+        case 27: try { try decoder.decodeSingularMessageField(value: &_storage._nearerMember) }()
         default: break
         }
       }
@@ -1154,6 +1191,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if _storage._capabilities != 0 {
         try visitor.visitSingularUInt32Field(value: _storage._capabilities, fieldNumber: 26)
       }
+      try { if let v = _storage._nearerMember {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 27)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1189,10 +1229,56 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._formatLevel != rhs_storage._formatLevel {return false}
         if _storage._supportedFormatLevel != rhs_storage._supportedFormatLevel {return false}
         if _storage._capabilities != rhs_storage._capabilities {return false}
+        if _storage._nearerMember != rhs_storage._nearerMember {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterNearerMember: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterNearerMember"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{3}round_trip_us\0\u{3}leader_round_trip_us\0\u{3}is_leader_held\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.member) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.roundTripUs) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.leaderRoundTripUs) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.isLeaderHeld) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.member != 0 {
+      try visitor.visitSingularFixed64Field(value: self.member, fieldNumber: 1)
+    }
+    if self.roundTripUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.roundTripUs, fieldNumber: 2)
+    }
+    if self.leaderRoundTripUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaderRoundTripUs, fieldNumber: 3)
+    }
+    if self.isLeaderHeld != false {
+      try visitor.visitSingularBoolField(value: self.isLeaderHeld, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterNearerMember, rhs: Blocktree_V1_ClusterNearerMember) -> Bool {
+    if lhs.member != rhs.member {return false}
+    if lhs.roundTripUs != rhs.roundTripUs {return false}
+    if lhs.leaderRoundTripUs != rhs.leaderRoundTripUs {return false}
+    if lhs.isLeaderHeld != rhs.isLeaderHeld {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -344,6 +344,24 @@ public nonisolated struct Blocktree_V1_RaftMessage: Sendable {
   /// reply: how much longer the sender can wait. 0 in all other messages, and from earlier releases.
   public var pause: UInt64 = 0
 
+  /// In a heartbeat or a probe: the sender's monotonic clock in nanoseconds, which the reply returns in `echo`. A probe
+  /// and its reply are term notices for term 0. This and the following fields are 0 from earlier releases.
+  public var sentAt: UInt64 = 0
+
+  /// In a reply: `sent_at` of the heartbeat or probe. Ignored if it is older than a minute.
+  public var echo: UInt64 = 0
+
+  /// In a heartbeat: how many nanoseconds the receiver should wait for the leader, at least. More than 10 seconds count
+  /// as 10. No lease relies on it.
+  public var silenceAllowance: UInt64 = 0
+
+  /// In a probe: the round trip in which the sender reaches a majority, in nanoseconds. 0 if it should not lead.
+  public var majorityRoundTrip: UInt64 = 0
+
+  /// With `timeout_now`: for how many nanoseconds the receiver should lead even if another member is nearer to a
+  /// majority. More than an hour counts as an hour.
+  public var hold: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   /// The content.
@@ -1118,7 +1136,7 @@ nonisolated extension Blocktree_V1_DeliverResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Blocktree_V1_RaftMessage: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RaftMessage"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{1}term\0\u{3}pre_vote_request\0\u{3}pre_vote_reply\0\u{3}vote_request\0\u{3}vote_reply\0\u{1}heartbeat\0\u{3}heartbeat_reply\0\u{1}append\0\u{3}append_reply\0\u{3}timeout_now\0\u{3}read_request\0\u{3}read_reply\0\u{3}term_notice\0\u{1}pause\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}incarnation\0\u{1}term\0\u{3}pre_vote_request\0\u{3}pre_vote_reply\0\u{3}vote_request\0\u{3}vote_reply\0\u{1}heartbeat\0\u{3}heartbeat_reply\0\u{1}append\0\u{3}append_reply\0\u{3}timeout_now\0\u{3}read_request\0\u{3}read_reply\0\u{3}term_notice\0\u{1}pause\0\u{3}sent_at\0\u{1}echo\0\u{3}silence_allowance\0\u{3}majority_round_trip\0\u{1}hold\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1285,6 +1303,11 @@ nonisolated extension Blocktree_V1_RaftMessage: SwiftProtobuf.Message, SwiftProt
         }
       }()
       case 15: try { try decoder.decodeSingularUInt64Field(value: &self.pause) }()
+      case 16: try { try decoder.decodeSingularUInt64Field(value: &self.sentAt) }()
+      case 17: try { try decoder.decodeSingularUInt64Field(value: &self.echo) }()
+      case 18: try { try decoder.decodeSingularUInt64Field(value: &self.silenceAllowance) }()
+      case 19: try { try decoder.decodeSingularUInt64Field(value: &self.majorityRoundTrip) }()
+      case 20: try { try decoder.decodeSingularUInt64Field(value: &self.hold) }()
       default: break
       }
     }
@@ -1355,6 +1378,21 @@ nonisolated extension Blocktree_V1_RaftMessage: SwiftProtobuf.Message, SwiftProt
     if self.pause != 0 {
       try visitor.visitSingularUInt64Field(value: self.pause, fieldNumber: 15)
     }
+    if self.sentAt != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sentAt, fieldNumber: 16)
+    }
+    if self.echo != 0 {
+      try visitor.visitSingularUInt64Field(value: self.echo, fieldNumber: 17)
+    }
+    if self.silenceAllowance != 0 {
+      try visitor.visitSingularUInt64Field(value: self.silenceAllowance, fieldNumber: 18)
+    }
+    if self.majorityRoundTrip != 0 {
+      try visitor.visitSingularUInt64Field(value: self.majorityRoundTrip, fieldNumber: 19)
+    }
+    if self.hold != 0 {
+      try visitor.visitSingularUInt64Field(value: self.hold, fieldNumber: 20)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1363,6 +1401,11 @@ nonisolated extension Blocktree_V1_RaftMessage: SwiftProtobuf.Message, SwiftProt
     if lhs.term != rhs.term {return false}
     if lhs.body != rhs.body {return false}
     if lhs.pause != rhs.pause {return false}
+    if lhs.sentAt != rhs.sentAt {return false}
+    if lhs.echo != rhs.echo {return false}
+    if lhs.silenceAllowance != rhs.silenceAllowance {return false}
+    if lhs.majorityRoundTrip != rhs.majorityRoundTrip {return false}
+    if lhs.hold != rhs.hold {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

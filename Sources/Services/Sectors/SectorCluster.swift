@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
+package import Pacing
 package import Raft
 package import Replication
 package import SectorStore
@@ -36,6 +37,8 @@ package final class SectorCluster: Sendable {
   package let store: SectorStore
   /// This member's part in the consensus.
   package let replica: ReplicaDriver
+  /// The round trips on which a commit depends.
+  package var roundTrips: RoundTrips { self.replica.roundTripsToMajority }
   /// The store's incarnation of the cluster.
   package let incarnation: ClusterIncarnation
   package let credentials: CredentialIndex
@@ -226,6 +229,7 @@ package final class SectorCluster: Sendable {
     configuration.idleHeartbeatInterval = timing.idleHeartbeatInterval
     configuration.electionTimeout = timing.electionTimeout
     configuration.clockDriftBound = timing.clockDriftBound
+    configuration.measuresLinks = true
     do {
       return try ReplicaDriver(store: store, log: log, configuration: configuration, transport: transport)
     } catch {

@@ -12,6 +12,7 @@ public struct Message: Hashable, Sendable {
   /// In a heartbeat: how many nanoseconds later than usual the next one comes. In its reply: how much longer the sender
   /// can wait. Zero in all other messages, and from members of earlier releases.
   public var pause: UInt64
+  package var report: LinkReport = LinkReport()
 
   public init(incarnation: GroupIncarnation, term: Term, body: Body, pause: UInt64 = 0) {
     self.incarnation = incarnation

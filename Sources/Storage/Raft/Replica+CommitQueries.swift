@@ -49,7 +49,8 @@ extension Replica {
     }
     guard self.now >= schedule.deadline else { return }
     // The leader may answer before it has committed the entries, so plan another query.
-    self.commitQueries?.backOff(at: self.now, heartbeatInterval: self.timing.heartbeatInterval)
+    let interval: UInt64 = self.activeHeartbeatInterval
+    self.commitQueries?.backOff(at: self.now, heartbeatInterval: interval)
     if self.readsSentToLeader.isEmpty { self.sendReadRequest(to: leader, into: &effects) }
   }
 }

@@ -3,10 +3,17 @@
 // Elections: dissertation, 3.4; pre-vote, 9.6; servers that disrupt, 4.2.3.
 extension Replica {
   mutating func resetElectionDeadline() {
-    let timeout = UInt64.random(
-      in: self.timing.electionTimeoutMin...self.timing.electionTimeoutMax, using: &self.random)
+    // Without a leader, no entries fill the queues, so a failed election can be repeated sooner.
+    let allowance: UInt64 = self.leader == nil ? self.replyAllowance : self.leaderSilenceAllowance
+    let timeout = UInt64.random(in: self.electionTimeouts(allowing: allowance), using: &self.random)
     let start = self.leader == nil ? self.now : max(self.now, self.heartbeatsPausedUntil)
-    self.electionDeadline = start.advanced(by: self.extendedTimeout(timeout))
+    self.electionDeadline = start.advanced(by: timeout)
+  }
+
+  /// The configured timeouts, or longer ones if a link needs this many nanoseconds.
+  func electionTimeouts(allowing allowance: UInt64) -> ClosedRange<UInt64> {
+    let shortest: UInt64 = max(self.extendedTimeout(self.timing.electionTimeoutMin), allowance)
+    return shortest...max(self.extendedTimeout(self.timing.electionTimeoutMax), allowance * 3 / 2)
   }
 
   /// Extends a timeout while leaders are lost repeatedly.
@@ -164,6 +171,7 @@ extension Replica {
     self.votes = []
     self.heartbeatRounds = HeartbeatRoundTracker()
     self.leaseIsForfeited = false
+    self.placement.beginTerm()
     self.uncommittedBytes = 0
     var index = self.commit.next
     while index <= self.log.lastIndex {

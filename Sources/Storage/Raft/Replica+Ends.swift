@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 // Detects quickly that the leader's process has ended, for instance because it was killed. Its machine then closes the
 // connections and refuses new ones, while an unresponsive leader is only detected by a timeout.
 //
@@ -22,7 +24,8 @@ extension Replica {
   }
 
   private var leaderSupportTimeoutEnd: Instant {
-    max(self.lastHeardFromLeader, self.heartbeatsPausedUntil).advanced(by: self.timing.electionTimeoutMin)
+    max(self.lastHeardFromLeader, self.heartbeatsPausedUntil)
+      .advanced(by: max(self.timing.electionTimeoutMin, self.leaderSilenceAllowance))
   }
 
   private var leaderSupportDuration: UInt64 {
@@ -38,7 +41,9 @@ extension Replica {
     // heartbeat later, and must be free to vote, too. In an idle cluster, all of them have already waited long enough,
     // and take turns from now on.
     let interval = self.timing.heartbeatInterval
-    let turn = interval / 4 + interval * self.campaignOrderPosition(after: member)
+    // A turn must last for the pre-vote and the request for votes.
+    let roundTrip: UInt64 = self.links.greatest(at: self.now) { $0.roundTrips.least(at: self.now.nanoseconds) ?? 0 }
+    let turn = interval / 4 + (interval + 3 * roundTrip) * self.campaignOrderPosition(after: member)
     self.electionDeadline = min(self.electionDeadline, max(self.leaderSupportEnd, self.now).advanced(by: turn))
   }
 

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 // Heartbeats show followers that the leader is alive (dissertation, 3.4). The replies show the leader that its
 // followers still follow it (6.2), so that it may serve reads (6.4).
 extension Replica {
@@ -15,20 +17,16 @@ extension Replica {
 
     // 6.2: a leader that does not hear from a majority steps down, so that clients turn to another member. From then
     // on, it can also vote for others.
-    let heard = self.membership.valueReachedByQuorum { member in
-      member == self.id ? self.now : self.peer(member)?.lastHeard ?? .zero
+    let isHeard: Bool = self.membership.hasQuorum { member in
+      let lastHeard: Instant = member == self.id ? self.now : self.peer(member)?.lastHeard ?? .zero
+      return lastHeard.advanced(by: self.electionTimeoutMax(for: member)) > self.now
     }
-    if let heard, heard.advanced(by: self.extendedTimeout(self.timing.electionTimeoutMax)) <= self.now {
+    if !isHeard {
       self.leadershipInstability.recordLeaderLoss(at: self.now, self.timing)
       return self.becomeFollower(in: self.term, leader: nil, into: &effects)
     }
-    for number in self.peers.indices
-    where self.peers[number].hasTimedOutAppend(
-      probeLimit: self.timing.heartbeatInterval, limit: self.extendedTimeout(self.timing.electionTimeoutMax),
-      at: self.now)
-    {
-      self.peers[number].appendsLost(at: self.now)
-    }
+    for number in self.peers.indices { self.askAboutLateAppends(toPeer: number, into: &effects) }
+    self.reviewPlacementIfDue(into: &effects)
     if !self.isWritable { self.beginTransferIfSuccessorExists(into: &effects) }
     if let successor = self.successorIfBlockedByFullDisks { return self.stepDown(to: successor, into: &effects) }
     self.beginHeartbeatRound(into: &effects)
@@ -52,7 +50,7 @@ extension Replica {
     if isByTime { self.announcePauseIfIdle(in: round) }
     for peer in self.peers where first == nil || peer.member == first { self.sendHeartbeat(peer, into: &effects) }
     if isByTime {
-      self.nextHeartbeatRoundAt = self.peers.isEmpty ? .never : self.now.advanced(by: self.timing.heartbeatInterval)
+      self.nextHeartbeatRoundAt = self.peers.isEmpty ? .never : self.now.advanced(by: self.activeHeartbeatInterval)
     }
     self.confirmHeartbeatRounds(into: &effects)
   }
@@ -71,8 +69,7 @@ extension Replica {
     let commit = min(self.commit, peer.match)
     self.send(
       .heartbeat(round: self.heartbeatRounds.last, commit: commit, isLeased: self.timing.leaseDuration > 0),
-      to: peer.member,
-      into: &effects)
+      with: self.heartbeatReport(for: peer.member), to: peer.member, into: &effects)
     if let number = self.peerNumber(peer.member) {
       self.peers[number].heartbeatSent(in: self.heartbeatRounds.last, at: self.now)
     }
@@ -89,6 +86,7 @@ extension Replica {
     if self.leader != sender {
       self.isBoundByLeaderLease = true
       self.heartbeatsPausedUntil = .zero
+      self.leaderSilenceAllowance = self.links[sender].silenceAllowance
     }
     if let pause { self.heartbeatsPausedUntil = self.now.advanced(by: min(pause, self.timing.idleHeartbeatExtraDelay)) }
     if self.leader != sender || self.role != .follower {
@@ -102,11 +100,16 @@ extension Replica {
   }
 
   mutating func receiveHeartbeat(
-    round: HeartbeatRound, commit: LogIndex, isLeased: Bool, pause: UInt64, from sender: MemberID,
+    round: HeartbeatRound, commit: LogIndex, isLeased: Bool, pause: UInt64, _ report: LinkReport, from sender: MemberID,
     into effects: inout [Effect]
   ) {
     guard self.recordLeaderContact(sender, pause: pause, into: &effects) else { return }
     self.isBoundByLeaderLease = isLeased
+    let allowance: UInt64 = min(report.silenceAllowance, LinkEstimate.allowanceMax)
+    if allowance != self.leaderSilenceAllowance {
+      self.leaderSilenceAllowance = allowance
+      self.resetElectionDeadline()
+    }
     if commit > self.log.lastIndex {
       // A heartbeat names only entries that its receiver has acknowledged in this term. So this member's disk has lost
       // them.
@@ -115,7 +118,8 @@ extension Replica {
     } else {
       self.advanceCommit(to: commit)
     }
-    self.send(.heartbeatReply(round: round, isWritable: self.isWritable), to: sender, into: &effects)
+    self.send(
+      .heartbeatReply(round: round, isWritable: self.isWritable), with: report.reply, to: sender, into: &effects)
   }
 
   mutating func receiveHeartbeatReply(

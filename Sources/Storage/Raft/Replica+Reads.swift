@@ -198,10 +198,9 @@ extension Replica {
     // Nonces begin at a random value, so that a reply to this member before its restart is not taken for a present one.
     self.lastNonce &+= 1
     let nonce = ReadNonce(self.lastNonce)
+    let timeout: UInt64 = self.electionTimeouts(allowing: self.leaderSilenceAllowance).upperBound
     self.readsSentToLeader.append(
-      ForwardedReadBatch(
-        nonce: nonce, deadline: self.now.advanced(by: self.extendedTimeout(self.timing.electionTimeoutMax)),
-        reads: self.unsentReads))
+      ForwardedReadBatch(nonce: nonce, deadline: self.now.advanced(by: timeout), reads: self.unsentReads))
     self.unsentReads = []
     self.send(.readRequest(nonce), to: leader, into: &effects)
   }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 // Replication of the log: dissertation, 3.5. Pipelining and batching: 10.2.
 extension Replica {
   func peerNumber(_ member: MemberID) -> Int? { self.peers.firstIndex { $0.member == member } }
@@ -76,6 +78,24 @@ extension Replica {
         to: member, into: &effects)
       if isProbe { return }
     }
+  }
+
+  /// Asks a member about appends that it has not answered for long. They may still be on their way over a slow link,
+  /// so the question is an empty append behind them. If they were lost, the member reports the gap.
+  mutating func askAboutLateAppends(toPeer number: Int, into effects: inout [Effect]) {
+    let (member, last): (MemberID, LogIndex) = (self.peers[number].member, self.peers[number].next.previous)
+    let allowance: UInt64 = self.links[member].replyAllowance
+    guard
+      self.peers[number].hasTimedOutAppend(
+        probeLimit: max(self.timing.heartbeatInterval, allowance / 4),
+        limit: self.electionTimeouts(allowing: allowance).upperBound, at: self.now)
+    else { return }
+    self.peers[number].appendTimedOut(at: self.now)
+    guard self.peers[number].state == .replicate else { return }
+    guard let term = self.log.term(at: last) else { return self.peers[number].appendsLost(at: self.now) }
+    self.send(
+      .append(after: LogPosition(index: last, term: term), entries: [], commit: self.commit), to: member, into: &effects
+    )
   }
 
   mutating func receiveAppendReply(

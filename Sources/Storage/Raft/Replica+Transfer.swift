@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 /// A transfer of leadership in progress.
 struct LeadershipTransfer: Sendable {
   var target: MemberID
+  var cause: TransferCause
   var deadline: Instant
   /// Whether the target was told to campaign.
   var isCampaignOrdered = false
@@ -10,7 +13,15 @@ struct LeadershipTransfer: Sendable {
 
 // Leadership transfer: dissertation, 3.10.
 extension Replica {
-  mutating func beginTransfer(to target: MemberID?, into effects: inout [Effect]) {
+  /// Like ``Event/transferLeadership(to:)``, with the cause. Flush afterwards.
+  package mutating func transferLeadership(
+    to target: MemberID?, cause: TransferCause, at now: Instant, into effects: inout [Effect]
+  ) {
+    self.now = max(self.now, now)
+    self.beginTransfer(to: target, cause: cause, into: &effects)
+  }
+
+  mutating func beginTransfer(to target: MemberID?, cause: TransferCause = .unfit, into effects: inout [Effect]) {
     guard self.role == .leader, self.transfer == nil, let target = target ?? self.bestSuccessor,
       self.membership.voters.contains(target), let peer = self.peer(target), peer.hasWritableDisk
     else {
@@ -19,7 +30,7 @@ extension Replica {
     }
     self.recordRequest()
     self.transfer = LeadershipTransfer(
-      target: target, deadline: self.now.advanced(by: self.extendedTimeout(self.timing.electionTimeoutMax)))
+      target: target, cause: cause, deadline: self.now.advanced(by: self.electionTimeoutMax(for: target)))
   }
 
   /// Transfers leadership because this leader cannot write. It continues to lead without accepting proposals if the
@@ -38,15 +49,18 @@ extension Replica {
     guard self.role == .leader, let transfer = self.transfer, !transfer.isCampaignOrdered else { return }
     guard let peer = self.peer(transfer.target) else { return self.abortTransfer(into: &effects) }
     guard peer.match >= self.log.lastIndex else { return }
-    self.sendTimeoutNow(to: transfer.target, into: &effects)
+    self.sendTimeoutNow(to: transfer.target, cause: transfer.cause, into: &effects)
     self.transfer?.isCampaignOrdered = true
   }
 
-  private mutating func sendTimeoutNow(to member: MemberID, into effects: inout [Effect]) {
+  private mutating func sendTimeoutNow(to member: MemberID, cause: TransferCause, into effects: inout [Effect]) {
     // The order may arrive late, and releases every member from supporting this leader. So the leader has no lease for
     // the rest of the term, even after an aborted transfer.
     self.leaseIsForfeited = true
-    self.send(.timeoutNow, to: member, into: &effects)
+    self.placement.recordHandover(cause, at: self.now)
+    var report: LinkReport = LinkReport()
+    if cause == .manual { report.hold = LeaderPlacement.manualHold }
+    self.send(.timeoutNow, with: report, to: member, into: &effects)
   }
 
   mutating func abortTransfer(into effects: inout [Effect]) {
@@ -55,8 +69,9 @@ extension Replica {
     effects.append(.transferEnded(to: transfer.target, .timeout))
   }
 
-  mutating func receiveTimeoutNow(from sender: MemberID, into effects: inout [Effect]) {
+  mutating func receiveTimeoutNow(hold: UInt64, from sender: MemberID, into effects: inout [Effect]) {
     guard self.recordLeaderContact(sender, into: &effects), self.mayCampaign else { return }
+    self.placement.hold(for: hold, at: self.now)
     self.campaign(isTransfer: true, into: &effects)
   }
 
@@ -64,7 +79,9 @@ extension Replica {
   ///
   /// - Parameter successor: nil for the best one that can write.
   mutating func stepDown(to successor: MemberID? = nil, into effects: inout [Effect]) {
-    if let successor = successor ?? self.bestSuccessor { self.sendTimeoutNow(to: successor, into: &effects) }
+    if let successor = successor ?? self.bestSuccessor {
+      self.sendTimeoutNow(to: successor, cause: .unfit, into: &effects)
+    }
     self.becomeFollower(in: self.term, leader: nil, into: &effects)
   }
 
@@ -88,20 +105,25 @@ extension Replica {
 
   private var bestSuccessor: MemberID? { self.bestSuccessor { $0.hasWritableDisk } }
 
-  /// The voter with the longest log, among suitable ones that were heard from recently.
+  /// The voter with the longest log, among suitable ones that were heard from recently. Of equal ones, the
+  /// nearest to a majority.
   private func bestSuccessor(where isSuitable: (ReplicationProgress) -> Bool) -> MemberID? {
+    func rank(_ peer: ReplicationProgress) -> (LogIndex, UInt64) {
+      (peer.match, .max - (self.placement.offer(of: peer.member) ?? .max))
+    }
     var best: ReplicationProgress?
     for peer in self.peers where self.membership.voters.contains(peer.member) && isSuitable(peer) {
       guard self.wasHeardRecently(peer) else { continue }
-      if let found = best, found.match >= peer.match { continue }
+      if let found = best, rank(found) >= rank(peer) { continue }
       best = peer
     }
     return best?.member
   }
 
-  private func wasHeardRecently(_ peer: ReplicationProgress) -> Bool {
+  func wasHeardRecently(_ peer: ReplicationProgress) -> Bool {
     let contactAgeMax =
-      self.timing.electionTimeoutMax + (self.heartbeatPause.isActive ? self.timing.idleHeartbeatExtraDelay : 0)
+      max(self.timing.electionTimeoutMax, self.links[peer.member].silenceAllowance)
+      + (self.heartbeatPause.isActive ? self.timing.idleHeartbeatExtraDelay : 0)
     return peer.lastHeard.advanced(by: contactAgeMax) > self.now
   }
 }

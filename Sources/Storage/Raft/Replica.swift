@@ -27,6 +27,8 @@ public struct Replica: Sendable {
   var random: SeededGenerator
   var now: Instant
   var log: LogHeaders
+  var links: LinkTable = LinkTable()
+  var placement: LeaderPlacement = LeaderPlacement()
 
   // The values last reported to the driver, so that only changes are reported.
   var lastReportedLeadership: Leadership
@@ -55,6 +57,8 @@ public struct Replica: Sendable {
   var isBoundByLeaderLease = true
   /// Until this time, the leader may be silent, as it has announced.
   var heartbeatsPausedUntil: Instant = .zero
+  /// How long the link from the leader may deliver nothing, as the leader has announced.
+  var leaderSilenceAllowance: UInt64 = 0
   /// This log matches that of the present term's leader through this index.
   var matchesLeaderThrough: LogIndex = .zero
   var acknowledgedThrough: LogIndex = .zero
@@ -168,6 +172,7 @@ public struct Replica: Sendable {
     self.flushWrite(into: &effects)
     self.acknowledgeDurableEntries(into: &effects)
     self.queryCommitIfDue(into: &effects)
+    self.sendProbesIfDue(into: &effects)
     self.requestApplyOfDurableCommits(into: &effects)
     self.reportLeadershipAndMembership(into: &effects)
     self.setWakeAt()
@@ -212,6 +217,7 @@ public struct Replica: Sendable {
     // Ignore messages of other incarnations of the cluster.
     guard message.incarnation == self.configuration.incarnation, sender != self.id else { return }
     guard message.term <= Limits.termMax else { return self.violated(.termBeyondLimit, by: sender, into: &effects) }
+    self.receiveReport(in: message, from: sender, into: &effects)
 
     // A request for votes does not by itself make the receiver adopt its term: see Replica+Election.
     switch message.body {
@@ -240,14 +246,15 @@ public struct Replica: Sendable {
     case .voteReply(let granted): self.receiveVoteReply(granted: granted, from: sender, into: &effects)
     case .heartbeat(let round, let commit, let isLeased):
       self.receiveHeartbeat(
-        round: round, commit: commit, isLeased: isLeased, pause: message.pause, from: sender, into: &effects)
+        round: round, commit: commit, isLeased: isLeased, pause: message.pause, message.report, from: sender,
+        into: &effects)
     case .heartbeatReply(let round, let isWritable):
       self.receiveHeartbeatReply(
         round: round, isWritable: isWritable, pause: message.pause, from: sender, into: &effects)
     case .append(let position, let entries, let commit):
       self.receiveAppend(after: position, entries: entries, commit: commit, from: sender, into: &effects)
     case .appendReply(let result): self.receiveAppendReply(result, from: sender, into: &effects)
-    case .timeoutNow: self.receiveTimeoutNow(from: sender, into: &effects)
+    case .timeoutNow: self.receiveTimeoutNow(hold: message.report.hold, from: sender, into: &effects)
     case .readRequest(let nonce): self.receiveReadRequest(nonce, from: sender, into: &effects)
     case .readReply(let nonce, let index):
       self.receiveReadReply(nonce, index: index, from: sender, into: &effects)
@@ -255,9 +262,12 @@ public struct Replica: Sendable {
   }
 
   /// Sends a message as soon as the present term and vote are durable.
-  mutating func send(_ body: Message.Body, to member: MemberID, into effects: inout [Effect]) {
-    let message = Message(
+  mutating func send(
+    _ body: Message.Body, with report: LinkReport = LinkReport(), to member: MemberID, into effects: inout [Effect]
+  ) {
+    var message = Message(
       incarnation: self.configuration.incarnation, term: self.term, body: body, pause: self.announcedPause(for: body))
+    message.report = report
     if let awaitedWrite = self.writeTracker.pendingHardStateWrite {
       // A disk that does not answer must not fill the memory. Messages may be lost in any case.
       if self.sendsAwaitingWrite.count >= DeferredMessage.countMax { self.sendsAwaitingWrite.removeFirst() }

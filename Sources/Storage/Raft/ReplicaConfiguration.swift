@@ -20,6 +20,8 @@ public struct ReplicaConfiguration: Hashable, Sendable {
   public var clockDriftBound: ClockDriftBound?
   /// If a write takes longer, the disk counts as not answering.
   public var storageStallLimit: Duration = .seconds(1)
+  /// Whether timeouts and the place of the leader follow the links. The driver must then carry ``Message/report``.
+  package var measuresLinks: Bool = false
 
   public var entriesPerAppendMax = 1024
   /// The most payload bytes in one append. A larger entry is sent alone.

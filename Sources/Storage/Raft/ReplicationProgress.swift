@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 /// A leader's view of another member's log, which determines the entries to send.
 package struct ReplicationProgress: Hashable, Sendable {
   package enum State: Hashable, Sendable {
@@ -46,9 +48,11 @@ package struct ReplicationProgress: Hashable, Sendable {
   private var answeredInWindowCount = 0
   private var bytesInFlight = 0
   /// When the leader last began to wait for the answer to an append, or got one. If no answer arrives for long after
-  /// that, the appends in transit count as lost.
+  /// that, the leader asks about the appends in transit.
   package private(set) var appendWaitStart: Instant
   private var isProbeInFlight = false
+  /// The probe that carried entries, unless it is known to be lost.
+  private var probeWithEntries: SentAppend?
   /// The number of unanswered probes. Only the first one carries entries, so that a dead member costs little.
   package private(set) var unansweredProbes = 0
 
@@ -76,6 +80,9 @@ package struct ReplicationProgress: Hashable, Sendable {
 
   package var appendsInFlight: Int { self.window.count - self.answeredInWindowCount }
 
+  /// Whether enough data is in transit to fill the queue of a thin link.
+  var isReceivingBulk: Bool { self.state == .snapshot || self.bytesInFlight >= LinkEstimate.windowByteCountMin / 2 }
+
   /// Whether an append may be sent now, if there is anything to send.
   package func maySend(appendsMax: Int, bytesMax: Int) -> Bool {
     guard self.hasWritableDisk else { return false }
@@ -91,6 +98,7 @@ package struct ReplicationProgress: Hashable, Sendable {
     if self.state == .probe {
       self.isProbeInFlight = true
       self.unansweredProbes += 1
+      if byteCount > 0 { self.probeWithEntries = SentAppend(through: last, byteCount: byteCount) }
       self.appendWaitStart = now
       return
     }
@@ -107,7 +115,12 @@ package struct ReplicationProgress: Hashable, Sendable {
     if isNews { (self.diskFullRefusalPeriod, self.refusedSnapshotCount) = (nil, 0) }
     self.appendWaitStart = now
     if self.state == .probe {
+      let probe: SentAppend? = self.match >= self.next.previous ? self.probeWithEntries : nil
       self.become(.replicate, next: self.match.next, at: now)
+      // The member may answer before the probe's entries are on its disk.
+      if let probe, probe.through > self.match {
+        self.appendSent(through: probe.through, byteCount: probe.byteCount, at: now)
+      }
     } else {
       self.next = max(self.next, self.match.next)
       while self.answeredInWindowCount < self.window.count, self.window[self.answeredInWindowCount].through <= index {
@@ -165,15 +178,21 @@ package struct ReplicationProgress: Hashable, Sendable {
     switch self.state {
     case .snapshot: break
     case .probe:
-      self.isProbeInFlight = false
-      self.appendWaitStart = now
+      self.probeWithEntries = nil
+      self.appendTimedOut(at: now)
     case .replicate:
       self.become(.probe, next: self.match.next, at: now)
       self.unansweredProbes = 1
     }
   }
 
-  /// Whether an append has been in transit for so long that it counts as lost.
+  /// Waits again for the appends in transit, and permits another probe.
+  mutating func appendTimedOut(at now: Instant) {
+    self.isProbeInFlight = false
+    self.appendWaitStart = now
+  }
+
+  /// Whether an append has been in transit for so long that it may be lost.
   package func hasTimedOutAppend(probeLimit: UInt64, limit: UInt64, at now: Instant) -> Bool {
     switch self.state {
     case .probe: self.isProbeInFlight && now >= self.appendWaitStart.advanced(by: probeLimit)
@@ -205,6 +224,7 @@ package struct ReplicationProgress: Hashable, Sendable {
     self.answeredInWindowCount = 0
     self.bytesInFlight = 0
     self.isProbeInFlight = false
+    self.probeWithEntries = nil
     self.unansweredProbes = 0
     self.appendWaitStart = now
   }

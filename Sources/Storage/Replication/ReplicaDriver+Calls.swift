@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Pacing
 package import Raft
 package import SectorStore
 internal import Synchronization
@@ -151,7 +152,7 @@ extension ReplicaDriver {
     guard let start = state.readWaitStart, state.replica.role != .leader else { return false }
     // Entries that have arrived may wait for a checkpoint.
     let isApplying = state.applyRequestedThrough > state.applied && !state.isOutOfSpace
-    let timeout = max(self.stuckFollowerTimeout, isApplying ? self.applyStallTimeout : 0)
+    let timeout = max(self.stuckFollowerTimeout + state.replica.replyAllowance, isApplying ? self.applyStallTimeout : 0)
     return MonotonicClock.now.nanoseconds - start >= timeout
   }
 
@@ -210,13 +211,14 @@ extension ReplicaDriver {
   /// The present leader, as far as this member knows.
   package var leader: MemberID? { self.state.withLock { $0.replica.leader } }
 
-  /// Returns when a leader is known, or after the timeout.
+  /// Returns when a leader is known, or after the timeout and the time that an election needs on the links.
   package func waitForLeader(_ timeout: Duration) async {
     let nanoseconds = UInt64(max(timeout / .nanoseconds(1), 0))
     await withCheckedContinuation { continuation in
       let isOver = self.state.withLock { state in
         if state.replica.leader != nil || state.isStopped { return true }
-        state.leaderWaiters.append((MonotonicClock.now.nanoseconds + nanoseconds, continuation))
+        let deadline: UInt64 = MonotonicClock.now.nanoseconds + nanoseconds + state.replica.replyAllowance
+        state.leaderWaiters.append((deadline, continuation))
         return false
       }
       if isOver { continuation.resume() }
@@ -296,7 +298,7 @@ extension ReplicaDriver {
 
   /// Transfers leadership to a member, or to the one with the longest log if none is named. Returns `impossible` while
   /// another transfer is in progress.
-  package func transferLeadership(to member: MemberID? = nil) async -> TransferResult {
+  package func transferLeadership(to member: MemberID? = nil, cause: TransferCause = .unfit) async -> TransferResult {
     await withCheckedContinuation { continuation in
       let isTaken = self.state.withLock { state in
         guard !state.isStopped, state.transfer == nil else { return false }
@@ -304,9 +306,22 @@ extension ReplicaDriver {
         return true
       }
       guard isTaken else { return continuation.resume(returning: .impossible) }
-      self.stepReplica([.transferLeadership(to: member)])
+      self.stepReplica { replica, now, effects in
+        replica.transferLeadership(to: member, cause: cause, at: now, into: &effects)
+      }
     }
   }
+
+  // MARK: Links
+
+  /// Nanoseconds to add to a timeout for an exchange with other members.
+  package var replyAllowance: UInt64 { self.state.withLock { $0.replica.replyAllowance } }
+
+  /// The round trips on which a commit depends.
+  package var roundTripsToMajority: RoundTrips { self.state.withLock { $0.replica.roundTripsToMajority } }
+
+  /// A member that should lead instead of this one.
+  package var nearerMember: NearerMember? { self.state.withLock { $0.replica.nearerMember } }
 
   // MARK: Snapshots
 

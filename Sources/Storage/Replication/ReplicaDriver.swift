@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
 package import Raft
 package import SectorStore
 internal import Support
@@ -148,7 +149,7 @@ package final class ReplicaDriver: Sendable {
     let replica = try Replica(configuration, restoring: restored, at: MonotonicClock.now)
     // Wait longer than for writes to the log: applying entries may wait for a checkpoint.
     self.applyStallTimeout = (configuration.storageStallLimit * 5).clampedNanoseconds
-    // Lost entries are sent again after an election timeout.
+    // The leader asks about lost entries after an election timeout.
     self.stuckFollowerTimeout = max(.seconds(2), configuration.electionTimeout.upperBound * 2).clampedNanoseconds
     let applied = log.applied.rawValue
     self.state = Mutex(
@@ -307,12 +308,18 @@ package final class ReplicaDriver: Sendable {
 
   /// Processes events, and carries out the resulting effects.
   func stepReplica(_ events: [Event]) {
+    self.stepReplica { replica, now, effects in
+      for event in events { replica.step(event, at: now, into: &effects) }
+    }
+  }
+
+  func stepReplica(_ step: (inout Replica, Raft.Instant, inout [Effect]) -> Void) {
     let deferredWork = self.state.withLock { state -> DeferredWork in
       guard !state.isStopped else { return DeferredWork() }
       var effects = state.takeEffectsBuffer()
       defer { state.returnEffectsBuffer(&effects) }
       let now = MonotonicClock.now
-      for event in events { state.replica.step(event, at: now, into: &effects) }
+      step(&state.replica, now, &effects)
       state.replica.flush(at: now, into: &effects)
       return self.perform(effects, &state)
     }
@@ -458,7 +465,7 @@ package final class ReplicaDriver: Sendable {
   // MARK: Sending
 
   private func send(_ message: Message, to member: MemberID, _ state: inout State, _ deferredWork: inout DeferredWork) {
-    guard case .append(_, let entries, _) = message.body, !entries.isEmpty else {
+    guard case .append(_, let entries, _) = message.body, !entries.isEmpty || state.outbox[member] != nil else {
       deferredWork.needsTransportFlush = true
       return self.transport.send(message, payloads: [], to: member)
     }
@@ -522,7 +529,7 @@ package final class ReplicaDriver: Sendable {
     }
     let compacted = Raft.LogIndex(min(deleted, self.store.appliedIndex).rawValue)
     // Only if entries of this append were deleted, the consensus can continue at once, with a snapshot. Otherwise, it
-    // would request the same entries again without a pause. It resends them when the append counts as lost.
+    // would request the same entries again without a pause. It resends them when the member reports the gap.
     if compacted > after.index {
       self.stepReplica([.compacted(through: compacted), .unreachable(member)])
     } else if case .damaged = error {
@@ -616,6 +623,11 @@ package final class ReplicaDriver: Sendable {
       }
   }
 
+  /// Reports that a part of a long message has arrived.
+  package func receivePart(from member: MemberID) {
+    self.stepReplica { replica, now, effects in replica.receivePart(from: member, at: now, into: &effects) }
+  }
+
   package func reportUnreachable(_ member: MemberID) { self.stepReplica([.unreachable(member)]) }
 
   /// The member's process has ended, according to its machine.
@@ -657,7 +669,12 @@ extension ReplicaDriver: LogOwner {
         }
         state.readsAwaitingApply.removeAll { $0.index <= state.applied }
       }
-      state.readWaitStart = state.readsAwaitingApply.isEmpty ? nil : state.lastApplyProgressAt
+      // Behind a thin line, a member can apply entries all the time, and still lag for hours.
+      if state.readsAwaitingApply.isEmpty {
+        state.readWaitStart = nil
+      } else if !deferredWork.reads.isEmpty || !LinkEstimate(state.replica.roundTripsToMajority).isDistant {
+        state.readWaitStart = state.lastApplyProgressAt
+      }
       return deferredWork
     }
     self.runDeferredWork(deferredWork)

@@ -141,6 +141,21 @@ struct LeaderLogTests {
     #expect(again.sent(to: 2) == [.append(after: position(1, 5), entries: [self.command], commit: 1)])
   }
 
+  @Test("The leader asks about a late append, and sends its entries again only if the member reports a gap")
+  func lateAppend() throws {
+    var subject = try Subject()
+    subject.lead()
+    subject.step(.propose(1, byteCount: 10))
+    subject.milliseconds += 400
+    subject.hear(2, 5, .heartbeatReply(round: 1, isWritable: true))
+    #expect(subject.wake().sent(to: 2).first == .append(after: position(2, 5), entries: [], commit: 1))
+    #expect(subject.hear(2, 5, .appendReply(.matched(1))).sent(to: 2) == [])
+    let again = subject.hear(2, 5, .appendReply(.mismatched(after: 2, hint: position(1, 5))))
+    #expect(again.sent(to: 2) == [.append(after: position(1, 5), entries: [self.command], commit: 1)])
+    // The member answers before the entry is on its disk.
+    #expect(subject.hear(2, 5, .appendReply(.matched(1))).sent(to: 2) == [])
+  }
+
   @Test("Uncommitted entries are limited, but one entry of any size fits")
   func tooMuch() throws {
     var subject = try Subject {

@@ -42,6 +42,9 @@ package struct Scenario: Sendable {
   package var lossPerThousand = 0
   package var repetitionPerThousand = 0
   package var delay: ClosedRange<UInt64> = 100_000...2_000_000
+  /// The line of each member, which replaces `delay`; empty for none.
+  package var lines: [Line] = []
+  package var measuresLinks = false
   /// Messages in a thousand that take up to a hundred times as long.
   package var stragglersPerThousand = 0
   /// Delay of followers' read requests that arrive although the network is cut; nil if they are lost.
@@ -121,6 +124,18 @@ package struct Scenario: Sendable {
       if Int.random(in: 0..<3, using: &random) == 0 { scenario.thinkTime = 3_000_000_000 }
     }
     if seed % 4 == 2 { scenario.smallDisks = Int.random(in: 1...scenario.members, using: &random) }
+    scenario.measuresLinks = seed % 8 != 1
+    if seed % 5 == 0 {
+      scenario.lines = (0..<scenario.members).map { _ in
+        Line(
+          delayMilliseconds: [0, 1, 10].randomElement(using: &random) ?? 0,
+          megabits: .random(in: 10...50, using: &random),
+          queueMilliseconds: .random(in: 20...1000, using: &random))
+      }
+      // Faults must outlast the longer timeouts.
+      (scenario.duration, scenario.faultInterval) = (24_000_000_000, 4 * scenario.faultInterval)
+      scenario.faultDuration = 50_000_000...6_000_000_000
+    }
     return scenario
   }
 }

@@ -68,7 +68,8 @@ extension World {
     guard self.accepts(command, target) else { return self.refuse(operation) }
     self.nodes[target].proposals[ProposalID(number)] = operation
     self.proposed[ProposalID(number)] = command
-    self.step(target, .propose(ProposalID(number), byteCount: Int(self.number(1...200))))
+    let isLarge = !self.uplinks.isEmpty && !self.isHealing && self.happens(perThousand: 30)
+    self.step(target, .propose(ProposalID(number), byteCount: Int(self.number(1...(isLarge ? 400_000 : 200)))))
   }
 
   /// Whether a member may propose a command. In a world with small disks, a leader first commits an entry of its own

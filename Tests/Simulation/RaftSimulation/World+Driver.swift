@@ -61,6 +61,11 @@ extension World {
     let copies = self.happens(perThousand: self.scenario.repetitionPerThousand) ? 2 : 1
     for _ in 0..<copies {
       if !self.isHealing, self.happens(perThousand: self.scenario.lossPerThousand) { continue }
+      guard self.uplinks.isEmpty else {
+        let number = self.number(of: receiver)
+        self.sendOverLine(message, from: sender, to: number) { $0.deliver(message, commands, from: sender, to: number) }
+        continue
+      }
       var delay = self.number(self.scenario.delay)
       if self.happens(perThousand: self.scenario.stragglersPerThousand) { delay *= self.number(1...100) }
       self.schedule(after: delay) { world in

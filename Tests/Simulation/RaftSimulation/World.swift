@@ -23,6 +23,8 @@ package struct World {
   var judge = Judge()
   /// Blocked directions between members. Counted, because faults overlap.
   var cuts: [[Int]]
+  /// Empty unless the scenario has lines.
+  var uplinks: [Uplink]
   var isHealing = false
   /// Clients only read until this time.
   var writesRestUntil: UInt64 = 0
@@ -33,6 +35,7 @@ package struct World {
   package init(_ scenario: Scenario, seed: UInt64) {
     self.scenario = scenario
     self.seed = seed
+    self.uplinks = scenario.lines.map(Uplink.init)
     self.random = SeededGenerator(seed: seed)
     let voters = (1...scenario.voters).map { MemberID(UInt64($0)) }
     let membership = Membership(voters: voters)
@@ -120,6 +123,7 @@ package struct World {
     configuration.clockDriftBound =
       self.scenario.leasesDiffer && number.isMultiple(of: 2) ? nil : self.scenario.lease
     configuration.storageStallLimit = .milliseconds(400)
+    configuration.measuresLinks = self.scenario.measuresLinks
     configuration.electionTimeout = self.scenario.electionTimeout
     configuration.idleHeartbeatInterval = self.scenario.idleHeartbeatInterval
     configuration.entriesPerAppendMax = self.scenario.entriesPerAppendMax

@@ -25,13 +25,17 @@ final class MemberInbox: Sendable {
   func stopReplica() { self.replica.withLock { $0 }?.stop() }
 
   var callbacks: MemberCallbacks {
-    MemberCallbacks(
+    var callbacks: MemberCallbacks = MemberCallbacks(
       received: { message, payloads, sender in
         guard !message.claimsOrSeeksLeadership || !self.isRefusedAsLeader(sender) else { return }
         self.replica.withLock { $0 }?.receive(message, payloads: payloads, from: sender)
       },
       unreachable: { member in self.replica.withLock { $0 }?.reportUnreachable(member) },
       ended: { member in self.replica.withLock { $0 }?.reportProcessEnded(member) })
+    callbacks.receivedPart = { sender in
+      if !self.isRefusedAsLeader(sender) { self.replica.withLock { $0 }?.receivePart(from: sender) }
+    }
+    return callbacks
   }
 }
 
@@ -51,7 +55,7 @@ struct LeadershipHandover: ServiceLifecycle.Service {
   static func handOverLeadership(_ replica: ReplicaDriver) async {
     let status = replica.status
     guard status.leadership.role == .leader, status.membership.voters.count > 1 else { return }
-    try? await withTimeout(Self.handoverTimeout) {
+    try? await withTimeout(Self.handoverTimeout + min(.nanoseconds(replica.replyAllowance), Self.handoverTimeout)) {
       _ = await replica.transferLeadership()
       // The target has been asked to take over. This member still answers calls until the target has won.
       for _ in 0..<40 where replica.status.leadership.role == .leader {

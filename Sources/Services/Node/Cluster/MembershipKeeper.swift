@@ -227,7 +227,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private func changeMembership(_ status: ReplicaStatus, to wanted: Set<MemberID>) async {
     let next = MembershipPlan.nextMembership(
       status, wanted: wanted, at: MonotonicClock.now,
-      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold,
+      memberAbsenceThreshold: self.cluster.timing.memberAbsenceThreshold + self.cluster.replica.replyAllowance,
       released: self.cluster.storeReleases.memberPermittedToDropStore)
     guard let target = next else { return }
     do {

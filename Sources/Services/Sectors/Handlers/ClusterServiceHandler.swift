@@ -74,7 +74,8 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     if !request.to.isEmpty {
       do { target = try TreePath(parsing: request.to) } catch { throw SectorError.invalid(field: "to") }
     }
-    let (leader, term) = try await LeadershipTransfer(self.cluster).transferLeadership(to: target)
+    let transfer: LeadershipTransfer = LeadershipTransfer(self.cluster, isManual: caller.kind != .process)
+    let (leader, term) = try await transfer.transferLeadership(to: target)
     return .with {
       $0.leader = .init(leader)
       $0.term = term

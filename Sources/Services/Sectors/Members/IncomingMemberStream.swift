@@ -65,6 +65,7 @@ final class IncomingMemberStream: StreamReceiver {
     try self.assembler.receive(request) { message, payloads in
       self.handler.callbacks.received(message, payloads, streamSender.member)
     }
+    if self.assembler.hasIncompleteMessage { self.handler.callbacks.receivedPart(streamSender.member) }
   }
 
   func peerFinishedSending() { self.finish(nil) }

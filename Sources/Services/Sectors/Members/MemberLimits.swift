@@ -19,7 +19,7 @@ package enum MemberLimits {
   package static let urgentCountMax = 1_024
   /// The maximum number of bulk messages queued for one member. Beyond this, the newest is dropped, because the
   /// receiver cannot use messages after a gap.
-  package static let bulkCountMax = 64
+  package static let bulkCountMax = 256
   /// The maximum total size of the bulk messages queued for one member, in bytes. An empty queue accepts a message of
   /// any size.
   package static let bulkByteCountMax = 32 << 20
@@ -31,9 +31,9 @@ package enum MemberLimits {
   /// consecutive failure.
   package static let initialBackoff: Duration = .milliseconds(50)
   package static let maxBackoff: Duration = .seconds(1)
-  /// Timeout of a probe. While a stream is broken, the member's addresses are probed to see whether a process still
-  /// listens there.
-  package static let listenerProbeTimeout: Duration = .milliseconds(100)
+  /// Timeouts of probes. While a stream is broken, the member's addresses are probed to see whether a process still
+  /// listens there. Each probe waits twice as long as the one before, because the member may be far away.
+  static let listenerProbeTimeouts: ClosedRange<Duration> = .milliseconds(100)...(.seconds(2))
   /// The pause after the first probe. It doubles up to ``maxBackoff``.
   package static let initialListenerProbePause: Duration = .milliseconds(10)
   /// Timeout of one `MemberService.Introduce` call, which asks a process for its identity.
@@ -43,8 +43,8 @@ package enum MemberLimits {
   /// seconds.
   package static func transport(_ limits: TransportLimits = TransportLimits()) -> TransportLimits {
     var limits = limits
-    limits.connectTimeout = .seconds(2)
-    limits.handshakeTimeout = .seconds(5)
+    limits.connectTimeout = .seconds(4)
+    limits.handshakeTimeout = .seconds(10)
     // Processes of the first release close the connection if they are pinged more often than every ten seconds.
     limits.keepaliveInterval = .seconds(12)
     limits.pingAnswerTimeout = .seconds(5)

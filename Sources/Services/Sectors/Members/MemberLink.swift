@@ -151,8 +151,10 @@ final class MemberLink: Sendable {
     guard isFirst else { return }
     defer { self.state.withLock { $0.isProbingForProcessEnd = false } }
     var backoff = Backoff(from: MemberLimits.initialListenerProbePause, to: MemberLimits.maxBackoff)
+    let limits: ClosedRange<Duration> = MemberLimits.listenerProbeTimeouts
+    var timeouts: Backoff = Backoff(from: limits.lowerBound, to: limits.upperBound)
     while !Task.isCancelled, self.state.withLock({ !$0.isOpen && !$0.isClosed }) {
-      switch await self.probeMemberPorts() {
+      switch await self.probeMemberPorts(within: timeouts.next()) {
       case .refused: return self.callbacks.processEnded(self.peer.id)
       case .notTried: return
       case .listening, .unknown: break
@@ -162,11 +164,10 @@ final class MemberLink: Sendable {
   }
 
   /// Whether a process listens at one of the member's addresses.
-  private func probeMemberPorts() async -> RemotePortProbeResult {
+  private func probeMemberPorts(within timeout: Duration) async -> RemotePortProbeResult {
     guard !self.peer.addresses.isEmpty else { return .notTried }
     for address in self.peer.addresses {
-      let listening = await self.dialer.probeRemotePort(
-        at: address, for: self.peer.path, within: MemberLimits.listenerProbeTimeout)
+      let listening = await self.dialer.probeRemotePort(at: address, for: self.peer.path, within: timeout)
       if listening != .refused { return listening }
     }
     return .refused

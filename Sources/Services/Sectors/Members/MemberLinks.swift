@@ -38,6 +38,9 @@ package struct MemberCallbacks: Sendable {
   /// which the header contains completely.
   package var received: @Sendable (_ message: Raft.Message, _ payloads: [LogPayload?], _ from: MemberID) -> Void
 
+  /// Called when a further part of a long message has arrived.
+  package var receivedPart: @Sendable (_ from: MemberID) -> Void = { _ in }
+
   /// Called each time a stream to the member breaks or cannot be opened. Messages in transit may be lost.
   package var unreachable: @Sendable (MemberID) -> Void
 

@@ -20,6 +20,8 @@ package struct MemberMessageAssembler: ~Copyable {
   /// The number of messages passed on.
   package private(set) var deliveredMessageCount: UInt64 = 0
 
+  var hasIncompleteMessage: Bool { self.incomplete != nil }
+
   package init(_ configuration: StoreConfiguration, budget: AppendAssemblyBudget) {
     self.configuration = configuration
     self.budget = budget

@@ -38,6 +38,9 @@ extension Blocktree_V1_RaftMessage {
     self.incarnation = message.message.incarnation.rawValue
     self.term = message.message.term.rawValue
     self.pause = message.message.pause
+    let report: LinkReport = message.message.report
+    (self.sentAt, self.echo, self.silenceAllowance) = (report.sentAt, report.echo, report.silenceAllowance)
+    (self.majorityRoundTrip, self.hold) = (report.majorityRoundTrip, report.hold)
     self.body = try OneOf_Body(message.message.body, message.payloads, parts: &parts)
   }
 }
@@ -214,11 +217,15 @@ package struct MessageAwaitingPayload: Sendable {
     var shapes: [EntryPayloadKind] = []
     var byteCount = 0
     guard let body = message.body else { throw .invalid(field: "body") }
-    self.message = Raft.Message(
+    var decoded: Raft.Message = Raft.Message(
       incarnation: GroupIncarnation(message.incarnation), term: Term(message.term),
       body: try Self.body(body) { (entries) throws(MemberError) in
         try Self.entryHeaders(entries, &shapes, &byteCount)
       }, pause: message.pause)
+    (decoded.report.sentAt, decoded.report.echo) = (message.sentAt, message.echo)
+    decoded.report.silenceAllowance = message.silenceAllowance
+    (decoded.report.majorityRoundTrip, decoded.report.hold) = (message.majorityRoundTrip, message.hold)
+    self.message = decoded
     self.entryPayloadKinds = shapes
     self.payloadByteCount = byteCount
   }

@@ -11,8 +11,12 @@ package import Trust
 /// Hands the leadership of a cluster to another member.
 package struct LeadershipTransfer: Sendable {
   private let cluster: SectorCluster
+  private let cause: TransferCause
 
-  package init(_ cluster: SectorCluster) { self.cluster = cluster }
+  /// - Parameter isManual: whether an operator has asked, so that the new leader stays even in a bad place.
+  package init(_ cluster: SectorCluster, isManual: Bool = false) {
+    (self.cluster, self.cause) = (cluster, isManual ? .manual : .unfit)
+  }
 
   /// Transfers leadership. Returns when another member is known to lead: usually the target, but another voter may win
   /// the election.
@@ -47,7 +51,7 @@ package struct LeadershipTransfer: Sendable {
   /// timeout that the replica waits. The cluster accepts no writes meanwhile, so there are few attempts.
   private func handOverLeadership(to target: MemberID?) async throws(LeadershipTransferError) {
     for _ in 0..<Self.handoverAttemptsMax {
-      switch await self.cluster.replica.transferLeadership(to: target) {
+      switch await self.cluster.replica.transferLeadership(to: target, cause: self.cause) {
       case .impossible: throw .failed(.unfit)
       case .timeout: continue
       case .handedOver, .leadershipLost: return

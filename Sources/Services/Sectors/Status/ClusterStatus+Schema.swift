@@ -37,6 +37,12 @@ extension Blocktree_V1_ClusterServiceGetStatusResponse {
     self.lastLogTerm = replica.last.term.rawValue
     self.formatLevel = status.formatLevel.rawValue
     self.supportedFormatLevel = FormatLevel.newest.rawValue
+    if let nearer = status.nearerMember {
+      self.nearerMember = .with {
+        ($0.member, $0.isLeaderHeld) = (nearer.member.rawValue, nearer.isLeaderHeld)
+        ($0.roundTripUs, $0.leaderRoundTripUs) = (nearer.roundTrip / 1_000, nearer.leaderRoundTrip / 1_000)
+      }
+    }
   }
 }
 

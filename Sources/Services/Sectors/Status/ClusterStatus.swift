@@ -60,6 +60,8 @@ package struct ClusterStatus: Sendable {
   package let disk: SectorStatus
   /// Why this member's store refuses every call; nil if it does not.
   package let failure: StoreError?
+  /// A member that should lead instead of this one.
+  let nearerMember: NearerMember?
 }
 
 extension ClusterStatus.Member.Vote {
@@ -99,7 +101,8 @@ extension ClusterStatus {
         if let left = left.process, let right = right.process, left != right { return left < right }
         if (left.process == nil) != (right.process == nil) { return right.process == nil }
         return left.id < right.id
-      }, formatLevel: cluster.formatLevel, disk: cluster.status(), failure: cluster.store.status().failure)
+      }, formatLevel: cluster.formatLevel, disk: cluster.status(), failure: cluster.store.status().failure,
+      nearerMember: cluster.replica.nearerMember)
   }
 
   private static func makeMemberStatus(

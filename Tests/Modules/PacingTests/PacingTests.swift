@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Pacing
+import Testing
+
+@Suite("Estimates of links")
+struct PacingTests {
+  private static let millisecond: UInt64 = 1_000_000
+
+  /// Sends one window after the other, and returns their sizes.
+  private func windows(_ link: inout LinkEstimate, at now: inout UInt64, rate: UInt64, latency: UInt64) -> [Int] {
+    (0..<30).map { _ in
+      let (start, byteCount) = (now, link.windowByteCount(at: now))
+      now += latency * Self.millisecond + UInt64(byteCount) * 1_000_000_000 / rate
+      link.recordTransfer(byteCount: byteCount, from: start, to: now)
+      return byteCount
+    }
+  }
+
+  @Test("The window grows in three steps on a fast link, shrinks in one, and begins again after a pause")
+  func window() {
+    var (link, now) = (LinkEstimate(), UInt64(0))
+    #expect(self.windows(&link, at: &now, rate: 100 << 20, latency: 10)[3] >= 16 << 20)
+    #expect(link.windowByteCount(at: now + 3000 * Self.millisecond) == 64 << 10)
+    #expect(self.windows(&link, at: &now, rate: 125_000, latency: 40).dropFirst().allSatisfy { $0 <= 256 << 10 })
+  }
+
+  @Test("A long round trip does not keep the window small")
+  func latency() {
+    var (link, now) = (LinkEstimate(), UInt64(0))
+    #expect(self.windows(&link, at: &now, rate: 10 << 20, latency: 600)[10] >= 4 << 20)
+  }
+
+  @Test("A lasting delay extends timeouts for minutes, but a single late answer does not")
+  func delays() {
+    var (link, now) = (LinkEstimate(), 100_000 * Self.millisecond)
+    func answer(_ count: Int, after milliseconds: UInt64) {
+      for _ in 0..<count {
+        now += 100 * Self.millisecond
+        link.roundTrips.record(sentAt: now - milliseconds * Self.millisecond, at: now)
+      }
+    }
+    answer(20, after: 1)
+    answer(1, after: 9000)
+    answer(20, after: 1)
+    link.roundTrips.record(sentAt: .max, at: now)
+    #expect(link.silenceAllowance == 4 * Self.millisecond)
+    answer(20, after: 1500)
+    answer(500, after: 1)
+    #expect(link.silenceAllowance == 6000 * Self.millisecond)
+    answer(800, after: 1)
+    #expect(link.silenceAllowance == 4 * Self.millisecond)
+  }
+
+  @Test("Transfers share the window, and a failed one returns its part without growth")
+  func sharing() async {
+    let pacer = Pacer { 0 }
+    let first = await pacer.beginInTurn(1 << 20)
+    #expect(!pacer.hasRoom(for: 1))
+    async let waiting = pacer.beginInTurn(48 << 10)
+    pacer.end(first, wasDelivered: false)
+    let second = await waiting
+    #expect(pacer.hasRoom(for: 16 << 10) && !pacer.hasRoom(for: 17 << 10))
+    pacer.end(second, wasDelivered: true)
+    #expect(pacer.windowByteCount == 8 * 48 << 10)
+  }
+}
