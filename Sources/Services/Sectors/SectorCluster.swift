@@ -225,11 +225,11 @@ package final class SectorCluster: Sendable {
     }
     var configuration = ReplicaConfiguration(
       member: MemberID(id), incarnation: incarnation.number, seed: .random(in: .min ... .max))
+    configuration.measuresLinks = true
     configuration.heartbeatInterval = timing.heartbeatInterval
     configuration.idleHeartbeatInterval = timing.idleHeartbeatInterval
     configuration.electionTimeout = timing.electionTimeout
     configuration.clockDriftBound = timing.clockDriftBound
-    configuration.measuresLinks = true
     do {
       return try ReplicaDriver(store: store, log: log, configuration: configuration, transport: transport)
     } catch {
@@ -275,6 +275,12 @@ private struct SectorFeatureState: SectorHooks {
     in core: SectorCluster
   ) async {
     await self.turns.note(outcomes, of: commits, by: committer, in: core)
+  }
+
+  func makeRoom(for commits: [Commit], _ outcomes: [Result<CommitSuccess, SectorError>], in core: SectorCluster) async
+    -> [Int]
+  {
+    await IdleUploadEviction(cluster: core).makeRoom(for: commits, outcomes)
   }
 
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError) {

@@ -204,7 +204,7 @@ extension MountedTree {
     } read: { offset, count, version in
       try await file.use { try await $0.read(at: offset, count: count, since: version) }
     }
-    let queue = WriteQueue(self.backgroundWork, self.pendingWriteByteCount) { bytes, change, former in
+    let queue = WriteQueue(self.backgroundWork, self.pendingWriteByteCount, self.writePacer) { bytes, change, former in
       guard let formerContent else {
         return try await self.storePendingWrite(bytes, in: file, as: change, after: former)
       }

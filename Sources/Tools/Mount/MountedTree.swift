@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 package import FUSE
 private import Glibc
+internal import Pacing
 package import Trust
 internal import Synchronization
 
@@ -92,6 +93,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
   /// Progress of the requests that are not answered yet.
+  let writePacer: Pacer = Pacer()
   private let progress = Mutex<[UInt64: AwaitedTransferProgress]>([:])
   private let log: @Sendable (String) -> Void
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Inodes
+import Pacing
 import SectorStore
 import Sectors
 import Synchronization
@@ -124,6 +125,8 @@ final class Gate: Sendable {
 
   private let interruption = Mutex<Interruption?>(nil)
 
+  let roundTrips = Mutex(RoundTrips.withoutNetwork)
+
   /// Whether versions are not kept for readers, as over a network.
   let dropsPins = Mutex(false)
 
@@ -235,6 +238,7 @@ struct GatedVolume: Volume {
 
   var generation: Generation { self.base.generation }
   var sectorSize: Int { self.base.sectorSize }
+  var roundTrips: RoundTrips { self.gate.roundTrips.withLock { $0 } }
 
   private func requireVisible(_ file: FileID) async throws(SectorError) {
     guard self.gate.hidesMissingInodes.withLock({ $0 }) else { return }

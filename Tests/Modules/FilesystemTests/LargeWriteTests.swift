@@ -2,7 +2,10 @@
 
 import Foundation
 import Inodes
+import Pacing
+import SectorStore
 import Sectors
+import Synchronization
 import TestClusters
 import TestDomains
 import TestSupport
@@ -43,6 +46,30 @@ struct LargeWriteTests {
       withExtendedLifetime(held) {}
       _ = try await stalled.finish(modified: nil)
       for name in ["/stalled", "/other"] { #expect(try await Data(filesystem.get(name)) == data) }
+    }
+  }
+
+  @Test(
+    "An upload to an unmeasured link begins small, unless only one commit fits into a quota", arguments: [false, true])
+  func firstPiece(hasQuota: Bool) async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let data: [UInt8] = Self.bytes(1 << 20)
+      var former: Upload = try await Self.begin("/site/file", site.rootFilesystem)
+      try await former.append(data)
+      let file: FileID = try await former.finish(modified: nil).fileID
+      if hasQuota {
+        _ = try await site.site.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
+        try await site.site.quotas.setQuota(ofOwner: path("/owner"), limit: 1_100 << 10)
+        while site.site.store.hasUncountedQuotas { try await site.site.quotas.countNextInodesForQuotas() }
+      }
+      site.siteGate.roundTrips.withLock { $0 = RoundTrips() }
+      let filesystem: Filesystem = try await site.anotherRootFilesystem()
+      var upload: Upload = try await Self.begin("/site/file", filesystem)
+      try await upload.append(Array(data.prefix(129 << 10)))
+      #expect(upload.stored?.content.part.size == (hasQuota ? nil : 64 << 10))
+      try await upload.append(Array(data.dropFirst(129 << 10)))
+      #expect(try await upload.finish(modified: nil).fileID != file)
+      #expect(try await filesystem.get("/site/file") == data)
     }
   }
 

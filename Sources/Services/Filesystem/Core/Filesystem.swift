@@ -37,6 +37,7 @@ package final class Filesystem: Sendable {
   let pendingCrossClusterInodes = CrossClusterInodeTable()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
   private let combiner: CommitCombiner = CommitCombiner()
+  let pacing: CommitPacing = CommitPacing()
   let content: FileContentIO
   let signer: RecordSigner
   let agreementKey: AgreementPrivateKey
@@ -236,6 +237,11 @@ package final class Filesystem: Sendable {
   }
 
   // MARK: Commits
+
+  /// The size that a commit of a file's content should not exceed at present.
+  func windowByteCount(for file: FileID) async throws(FilesystemError) -> Int {
+    self.pacing.windowByteCount(of: try await self.volumes.volume(of: file))
+  }
 
   /// Changes a directory, sharing a commit with other pending requests. Returns the record of the request's inode.
   func commitDirectoryChange(
@@ -480,7 +486,9 @@ package final class Filesystem: Sendable {
           try await self.volumes.registerSession(session, of: owner, in: volume)
         }
       }
-      outcome = try await self.combiner.perform(prepared.commit, of: edit, in: volume)
+      outcome = try await self.pacing.pace(prepared, in: volume) { () async throws(SectorError) in
+        try await self.combiner.perform(prepared.commit, of: edit, in: volume)
+      }
       CallCommits.noteCommit()
     } catch {
       if case .conflict = error { return nil }

@@ -58,7 +58,8 @@ struct ContentCopy: Sendable {
     var byteCount = 0
     while self.nextSector < count, byteCount < byteCountMax {
       if try await self.skipLargeHole() { continue }
-      let range = self.nextSector..<min(self.nextSector + self.sectorsPerStep, count)
+      let step: UInt64 = min(self.sectorsPerStep, UInt64(max(byteCountMax / self.source.sectorSize, 1)))
+      let range = self.nextSector..<min(self.nextSector + step, count)
       byteCount += try await self.copyCountingBytes(range)
       self.nextSector = range.upperBound
       if self.sourceTree.loadedNodeCount > 64 { self.sourceTree.forgetUnchangedNodes() }

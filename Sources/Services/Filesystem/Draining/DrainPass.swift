@@ -242,7 +242,8 @@ struct DrainPass: Sendable {
     var large: [(Item, FileID)] = []
     var below: [(Item, InodeState)] = []
     for item in items {
-      if byteCount >= Self.commitByteCountThreshold || edit.drafts.count >= Self.inodesPerCommitMax {
+      let window: Int = try await self.filesystem.windowByteCount(for: target.fileID)
+      if byteCount >= min(Self.commitByteCountThreshold, window) || edit.drafts.count >= Self.inodesPerCommitMax {
         try await self.commitAndCount(&edit, byteCount)
         (edit, byteCount) = (try await self.begin(target), 0)
       }
@@ -495,7 +496,8 @@ struct DrainPass: Sendable {
     guard var stored = try await self.filesystem.newestRecord(file) else { throw .contended }
     var copy = try await ContentCopy(of: item.record, to: file, from: stored, in: self.filesystem)
     repeat {
-      try await copy.copyUntilExceeding(byteCountMax: Self.pieceByteCountThreshold)
+      let window: Int = try await self.filesystem.windowByteCount(for: file)
+      try await copy.copyUntilExceeding(byteCountMax: min(Self.pieceByteCountThreshold, window))
       var edit = try await self.begin()
       var draft = Edit.RecordDraft(stored)
       draft.setContent(copy.change.content)

@@ -307,7 +307,8 @@ private struct RekeyRun {
   private func resealSectors(of state: InodeState) async throws(FilesystemError) {
     var index: UInt64 = 0
     while true {
-      switch try await self.keys.resealPiece(of: state, from: index, byteCountMax: Self.pieceByteCount) {
+      let byteCountMax: Int = min(Self.pieceByteCount, try await self.filesystem.windowByteCount(for: state.fileID))
+      switch try await self.keys.resealPiece(of: state, from: index, byteCountMax: byteCountMax) {
       case .nothing(let next): index = next
       case .piece(let next, let byteCount):
         index = next

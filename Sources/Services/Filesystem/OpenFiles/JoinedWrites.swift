@@ -12,14 +12,14 @@ struct JoinedWrites: Sendable {
   let writes: [WaitingWrite]
 
   /// Nil if no write can join the first one.
-  init?(_ first: OpenFileWrite, _ dependencies: WriteDependencies) {
+  init?(_ first: OpenFileWrite, _ dependencies: WriteDependencies, windowByteCount: Int) {
     guard case .write(let data, let offset?, nil, let sealed) = first.change,
       data.count <= FileWrites.openFileWriteByteCountMax, offset <= TreeShape.fileByteCountMax
     else { return nil }
     var writes: [WaitingWrite] = [WaitingWrite(data, at: offset, sealed: sealed, first.request)]
     var byteCount: Int = data.count
     while writes.count < Self.countMax, let next = writes.last?.request.operation.flatMap(dependencies.successor),
-      next.offset == offset + UInt64(byteCount), byteCount + next.data.count <= Self.byteCountMax,
+      next.offset == offset + UInt64(byteCount), byteCount + next.data.count <= min(Self.byteCountMax, windowByteCount),
       !writes.contains(where: { $0.request.operation == next.request.operation })
     {
       writes.append(next)

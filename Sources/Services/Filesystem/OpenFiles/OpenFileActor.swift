@@ -42,8 +42,6 @@ struct OpenFileActor: AsyncActorBehaviour {
   let file: OpenFile
   let parts: FilesystemParts
   let now: @Sendable () -> ContinuousClock.Instant
-  /// Whether the last write was fast enough for a large commit.
-  var wasFast: Bool = false
   /// Set when space is short, or the leader does not accept large commits.
   var needsSingleWrites: Bool = false
 
@@ -86,14 +84,11 @@ struct OpenFileActor: AsyncActorBehaviour {
   private mutating func writeJoined(
     _ write: OpenFileWrite, under lock: RequiredLock?
   ) async throws(FilesystemError) -> FileInfo? {
-    guard self.wasFast, !self.needsSingleWrites, let joined = JoinedWrites(write, self.file.writes),
+    guard !self.needsSingleWrites, let window = try? await self.parts.core.windowByteCount(for: self.file.fileID),
+      let joined = JoinedWrites(write, self.file.writes, windowByteCount: window),
       let memory = await self.parts.core.content.writeMemory.reserveLargeCommit(at: self.parts.core.member)
     else { return nil }
     defer { withExtendedLifetime(memory) {} }
-    let start: ContinuousClock.Instant = .now
-    defer {
-      self.wasFast = WriteMemory.wasFast(byteCount: joined.writes.reduce(0) { $0 + $1.data.count }, since: start)
-    }
     do throws(FilesystemError) {
       let info: FileInfo? = try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
         try await joined.commit(to: self.file, under: lock, self.parts)
@@ -123,8 +118,6 @@ struct OpenFileActor: AsyncActorBehaviour {
     await self.releaseUnconfirmedLocks()
     let lock = try self.file.heldLock(at: self.now())
     if let info = try await self.writeJoined(write, under: lock) { return info }
-    let start: ContinuousClock.Instant = .now
-    defer { self.wasFast = WriteMemory.wasFast(byteCount: FileWrites.openFileWriteByteCountMax, since: start) }
     do throws(FilesystemError) {
       let info = try await Retry.whileBusy { () async throws(FilesystemError) in
         try await self.parts.core.confirmingReads { () async throws(FilesystemError) in

@@ -27,6 +27,7 @@ final class PieceCommits: Sendable {
 
   let filesystem: Filesystem
   let progress: UploadProgress?
+  private let volume: any Volume
   private let file: FileID
   private let directory: FileID
   private let request: OperationContext
@@ -35,10 +36,14 @@ final class PieceCommits: Sendable {
   init(_ upload: Upload) {
     self.filesystem = upload.filesystem
     self.progress = upload.progress
+    self.volume = upload.volume
     self.file = upload.fileID
     self.directory = upload.parent.fileID
     self.request = upload.request
   }
+
+  /// The bytes that the link allows in flight at present.
+  var windowByteCount: Int { self.filesystem.pacing.windowByteCount(of: self.volume) }
 
   /// Signs one commit for consecutive pieces.
   ///

@@ -35,7 +35,6 @@ actor PiecePipeline {
   private var outcome: Outcome
   /// The record after the large commits in flight; nil if no further commit may build on them.
   private var expected: InodeRecord?
-  private var wasFast: Bool = false
   /// Set when space is short, or the leader does not accept large commits.
   private var needsSinglePieces: Bool = false
 
@@ -51,10 +50,10 @@ actor PiecePipeline {
   /// - Throws: the error of an earlier piece.
   func add(_ piece: PieceCommits.Piece) async throws(FilesystemError) {
     let byteCount: Int = piece.change.blocks.byteCount
-    if self.gathered.byteCount + byteCount > Self.batchByteCountMax { await self.send(overlaps: true) }
-    if self.gathered.pieces.isEmpty { self.gathered.memory = await self.reserveMemory() }
+    if !self.fitsIntoBatch(self.gathered.byteCount + byteCount) { await self.send(overlaps: true) }
+    if self.gathered.pieces.isEmpty { self.gathered.memory = await self.reserveMemory(forPiecesOf: byteCount) }
     self.gathered.pieces.append(piece)
-    if self.gathered.memory == nil || self.gathered.byteCount + byteCount > Self.batchByteCountMax {
+    if self.gathered.memory == nil || !self.fitsIntoBatch(self.gathered.byteCount + byteCount) {
       await self.send(overlaps: self.gathered.memory != nil)
     } else if self.timer == nil {
       self.timer = Task {
@@ -80,11 +79,16 @@ actor PiecePipeline {
     _ = try? await self.flush()
   }
 
+  private func fitsIntoBatch(_ byteCount: Int) -> Bool {
+    byteCount <= min(Self.batchByteCountMax, self.commits.windowByteCount)
+  }
+
   /// Waits for this upload's own commits if that can help: they return memory, and show how fast the cluster is.
-  private func reserveMemory() async -> WriteMemory.Reservation? {
+  private func reserveMemory(forPiecesOf byteCount: Int) async -> WriteMemory.Reservation? {
     let filesystem: Filesystem = self.commits.filesystem
     while true {
-      if self.wasFast, !self.needsSinglePieces,
+      // The first piece goes alone, so that a refusal or a slow link shows early.
+      if case .success(_?) = self.outcome, self.fitsIntoBatch(2 * byteCount), !self.needsSinglePieces,
         let memory = await filesystem.content.writeMemory.reserveLargeCommit(at: filesystem.member)
       {
         return memory
@@ -121,13 +125,11 @@ actor PiecePipeline {
     self.expected = joined?.record
     self.inFlight.append(
       Task {
-        let start: ContinuousClock.Instant = .now
         var record: InodeRecord? = await self.attempt(joined)
         await previous?.value
         // The commit may have reached the leader before its predecessor.
         if record == nil, previous != nil, self.expected != nil { record = await self.attempt(joined) }
         if let record { self.note(.success(record)) } else { await self.storeOneByOne(batch.pieces) }
-        self.wasFast = WriteMemory.wasFast(byteCount: batch.byteCount, since: start)
         self.inFlight.removeFirst()
       })
   }

@@ -15,6 +15,8 @@ internal import Trust
 package struct Upload: Sendable {
   let uploads: Uploads
   var filesystem: Filesystem { self.uploads.core }
+  /// Stores the file.
+  let volume: any Volume
   var fileID: FileID
   var key: FileKey
   /// Estimated number of sectors sealed with the present key.
@@ -58,6 +60,8 @@ package struct Upload: Sendable {
   package var announcedByteCount: UInt64?
   /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
   var isOptionalOwnItem: Bool = false
+  /// Whether the first piece has the full size, also on a slow link; nil until that matters.
+  var needsFullFirstPiece: Bool?
   /// How long the first path lookup stays usable, in nanoseconds.
   private static let pathLookupLifetime: Int64 = 500_000_000
   /// When the last piece was sealed, in nanoseconds since 1970 UTC.
@@ -103,16 +107,22 @@ package struct Upload: Sendable {
     self.pipeline = PiecePipeline(PieceCommits(self), after: record)
   }
 
+  /// The size that memory and the link allow for a piece.
+  private var allowedPieceByteCount: Int {
+    self.filesystem.content.writeMemory.pieceByteCount(within: self.filesystem.pacing.windowByteCount(of: self.volume))
+  }
+
   /// The size of a piece that has a commit of its own. At full size, it needs to leave no room for a large commit.
   private var singlePieceByteCount: Int {
-    let wanted: Int = self.filesystem.content.writeMemory.pieceByteCount
+    if self.needsFullFirstPiece == true, self.pipeline == nil { return WriteMemory.pieceByteCountMax }
+    let wanted: Int = self.allowedPieceByteCount
     return wanted >= WriteMemory.pieceByteCountMax / 16 * 15 ? WriteMemory.pieceByteCountMax : wanted
   }
 
   /// The size of the next piece, in whole sectors. It can change at any time.
   private var pieceByteCount: Int {
     let isLong: Bool = self.change.content.size >= 2 * WriteMemory.pieceByteCountMax
-    let wanted: Int = isLong ? self.filesystem.content.writeMemory.pieceByteCount : self.singlePieceByteCount
+    let wanted: Int = isLong ? self.allowedPieceByteCount : self.singlePieceByteCount
     return Int(self.sectorCount(of: max(wanted, 1))) * self.change.content.sectorSize
   }
 
@@ -128,6 +138,10 @@ package struct Upload: Sendable {
       offset = end
       // Keep the last piece in memory, so that it can be committed together with the name.
       if offset == byteCount, self.buffer.count <= size { break }
+      if self.needsFullFirstPiece == nil, size < WriteMemory.pieceByteCountMax {
+        self.needsFullFirstPiece = await self.mayFitOnlyInOneCommit()
+        continue
+      }
       try await self.sealAndCommitPrevious(self.buffer.prefix(size))
       if self.buffer.capacity < 4 * size {
         self.buffer.removeFirst(size)
@@ -141,6 +155,19 @@ package struct Upload: Sendable {
       try await self.sealAndCommitPrevious(self.buffer.prefix(whole))
       self.buffer.removeFirst(whole)
     }
+  }
+
+  /// Whether this may be a short file near a quota. Stored in pieces, it would need room beside the file that it
+  /// replaces.
+  private func mayFitOnlyInOneCommit() async -> Bool {
+    let full: UInt64 = UInt64(WriteMemory.pieceByteCountMax)
+    guard !self.mustBeNew, self.announcedByteCount ?? 0 <= full else { return false }
+    guard let member = self.filesystem.member, member.generation == self.volume.generation else {
+      return (try? await self.volume.quotaSettings(for: self.filesystem.identity))?.isEmpty != true
+    }
+    let quotas: [Quota]? = try? await member.quotas.possiblyStaleQuotas(
+      covering: self.parent.fileID, owner: self.request.caller.path)
+    return quotas?.contains { $0.limit - min($0.limit, $0.used) < 2 * full } ?? true
   }
 
   /// Appends zeros. Whole sectors of zeros become holes, which are not stored.

@@ -73,7 +73,8 @@ struct UploadCall: Sendable {
     try self.validator.accept(message)
     guard max(message.zeros, self.validator.byteCount) <= TreeShape.fileByteCountMax else { throw .outOfRange }
     var (data, zeros): (Data, UInt64) = (message.data, message.zeros)
-    try await self.overlap?.strip(&data, &zeros, self.inode.core.content)
+    let io: FileContentIO = self.inode.core.content
+    try await self.overlap?.strip(&data, &zeros, io)
     if !self.wasCommitted { try await self.upload.receive(data, zeros: zeros) }
     self.position.key = self.upload.key
     (self.position.byteCount, self.position.checksum) = (self.validator.byteCount, self.validator.checksum)

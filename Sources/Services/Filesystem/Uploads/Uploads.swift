@@ -37,7 +37,8 @@ package struct Uploads: Sendable {
         fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
         modified: self.core.now())
       return Upload(
-        uploads: self, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent, name: name,
+        uploads: self, volume: volume, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent,
+        name: name,
         hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
         access: place.access, shareLocation: place.shareLocation, mustBeNew: mustBeNew,
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
@@ -63,7 +64,8 @@ package struct Uploads: Sendable {
       fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
       modified: self.core.now())
     return Upload(
-      uploads: self, fileID: fileID, key: FileKey.random(), path: FileReference(.root), parent: parent, name: name,
+      uploads: self, volume: volume, fileID: fileID, key: FileKey.random(), path: FileReference(.root), parent: parent,
+      name: name,
       access: .belowClosedDirectory, mustBeNew: true, takesName: true, replaced: nil, mode: Mode(truncating: 0o600),
       unix: nil,
       request: request, displacement: Displacement(keepingNothing: self.trash, request),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Pacing
 internal import Sectors
 internal import Transport
 internal import Trust
@@ -18,16 +19,18 @@ struct RemoteCallPolicy: CallPolicy {
   /// The longest time that the call has waited for one process without any answer.
   private(set) var waited = Duration.zero
 
-  init(_ cluster: RemoteCluster, _ effect: RemoteCluster.CallEffect, timing: RemoteVolumes.Timing) {
+  /// - Parameter allowance: the time that the link adds to the timeout.
+  init(_ cluster: RemoteCluster, _ effect: RemoteCluster.CallEffect, timing: RemoteVolumes.Timing, allowance: Duration)
+  {
     self.cluster = cluster
     self.effect = effect
-    self.timeout = effect == .read ? timing.readTimeout : timing.changeTimeout
+    self.timeout = (effect == .read ? timing.readTimeout : timing.changeTimeout) + allowance
   }
 
   func dialLimit(
     for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
   ) -> (duration: Duration?, marksUnresponsive: Bool) {
-    let atOnlyAddress = isAfterTimeout ? ClusterEndpoints.unresponsiveDialTimeout : Self.dialTimeout
+    let atOnlyAddress = isAfterTimeout ? ClusterEndpoints.unresponsiveDialTimeout : Self.dialTimeout + .nanoseconds(self.cluster.link.replyAllowance)
     let patience = registry.dialTimeout(for: endpoint) ?? atOnlyAddress
     return (min(patience, max(remaining ?? patience, .zero)), true)
   }

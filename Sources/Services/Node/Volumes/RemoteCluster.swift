@@ -4,6 +4,9 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Inodes
+internal import Pacing
+internal import Raft
+internal import Replication
 internal import Sectors
 internal import Support
 private import Synchronization
@@ -46,6 +49,7 @@ final class RemoteCluster: Sendable {
     /// The number of answered calls at the last check.
     var answeredCountAtLastCheck: UInt64?
     var isProbing = false
+    var link: LinkEstimate = LinkEstimate()
   }
 
   /// The timeout for finding processes.
@@ -81,18 +85,30 @@ final class RemoteCluster: Sendable {
 
   deinit { self.state.withLock { $0.stream }?.finish() }
 
+  var link: LinkEstimate { self.state.withLock { $0.link } }
+
+  func measuringRoundTrip<Answer>(_ body: () async throws -> Answer) async throws -> Answer {
+    let start: UInt64 = MonotonicClock.now.nanoseconds
+    let answer: Answer = try await body()
+    self.state.withLock { $0.link.roundTrips.record(sentAt: start, at: MonotonicClock.now.nanoseconds) }
+    return answer
+  }
+
   // MARK: Calls
 
   /// Makes a call on the event loop of a connection, and retries it if necessary. Only for idempotent calls: those that
   /// change nothing, and those with an id of their own.
   ///
+  /// - Parameter byteCount: the bulk data in the request or its answer.
   /// - Throws: `unreachable` when no process could be reached and nothing was done; for a change, `notServing` when the
   ///   result is unknown. Otherwise the error that the process answered.
   func call<Answer: Sendable>(
-    _ effect: CallEffect, _ body: @concurrent @escaping @Sendable (CallContext) async throws -> Answer
+    _ effect: CallEffect, byteCount: Int = 0,
+    _ body: @concurrent @escaping @Sendable (CallContext) async throws -> Answer
   ) async throws(SectorError) -> Answer {
     guard let waiting = self.circuitBreaker.beginCall() else { throw .unreachable(self.generation) }
-    var policy = RemoteCallPolicy(self, effect, timing: self.timing)
+    let allowance: Duration = .nanoseconds(self.link.transferAllowance(byteCount: byteCount))
+    var policy = RemoteCallPolicy(self, effect, timing: self.timing, allowance: allowance)
     // The span includes the search for a process that answers.
     let span = RecordedSpan.begin("forward")
     defer { span?.end() }
@@ -188,9 +204,12 @@ final class RemoteCluster: Sendable {
     defer { self.state.withLock { $0.isProbing = false } }
     guard let (place, connection, _) = self.processes.connectionToWatch else { return }
     var options = CallOptions.defaults
-    options.timeout = self.timing.probeTimeout
+    options.timeout = self.timing.probeTimeout + .nanoseconds(self.link.silenceAllowance)
     do {
-      _ = try await Grpc_Health_V1_Health.Client(wrapping: connection.client).check(.init(), options: options)
+      // The probe may wait behind the data of the calls.
+      _ = try await connection.withStallTimeout(options) {
+        try await Grpc_Health_V1_Health.Client(wrapping: connection.client).check(.init(), options: $0)
+      }
       self.circuitBreaker.recordResponse()
     } catch {
       // Only a timeout means that the process does not answer. Any other error is an answer.

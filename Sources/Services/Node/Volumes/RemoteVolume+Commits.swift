@@ -37,7 +37,7 @@ extension RemoteVolume {
 
   private func send(_ request: Blocktree_V1_CommitRequest) async throws(SectorError) -> Blocktree_V1_CommitResponse {
     let byteCount = Self.byteCount(of: request)
-    return try await self.cluster.call(.change) { call in
+    return try await self.cluster.call(.change, byteCount: byteCount) { call in
       guard byteCount <= SectorStream.operationByteCountMax else {
         return try await call.sectors.commit(request, options: call.options)
       }

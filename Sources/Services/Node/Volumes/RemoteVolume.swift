@@ -6,6 +6,7 @@ internal import Filesystem
 internal import Foundation
 internal import GRPCCore
 internal import Inodes
+internal import Pacing
 internal import SectorStore
 internal import Sectors
 private import Synchronization
@@ -38,6 +39,7 @@ final class RemoteVolume: Volume {
   let operationIDs = OperationIDs()
 
   var generation: Generation { self.cluster.generation }
+  var roundTrips: RoundTrips { self.cluster.link.roundTrips }
   /// The directory that the generation serves.
   var directory: TreePath { self.cluster.directory }
 
@@ -113,7 +115,10 @@ final class RemoteVolume: Volume {
     var request = Blocktree_V1_ReadRecordsRequest()
     request.fileIds = [file.message]
     let messages = try await self.cluster.call(.read) { [request] call in
-      let outcome = try await call.stream.perform(.readRecords(request), byteCount: 64, deadline: call.deadline)
+      // The cluster confirms this read with a majority, so its time includes the links between the members.
+      let outcome = try await self.cluster.measuringRoundTrip {
+        try await call.stream.perform(.readRecords(request), byteCount: 64, deadline: call.deadline)
+      }
       guard case .readRecords(let response) = outcome else { throw SectorError.malformedAnswer("result") }
       return response.records
     }
@@ -199,7 +204,7 @@ final class RemoteVolume: Volume {
     request.version = version.rawValue
     request.runs = [run]
     let isSmall = indexes.count * blockSize <= SectorStream.operationByteCountMax
-    return try await self.cluster.call(.read) { [request] call in
+    return try await self.cluster.call(.read, byteCount: indexes.count * blockSize) { [request] call in
       if isSmall {
         let outcome = try await call.stream.perform(.readSectors(request), byteCount: 64, deadline: call.deadline)
         guard case .readSectors(let message) = outcome else { throw SectorError.malformedAnswer("result") }

@@ -86,11 +86,3 @@ struct IdleUploadEviction {
     return !uploads.isEmpty
   }
 }
-
-extension SectorHooks {
-  func makeRoom(for commits: [Commit], _ outcomes: [Result<CommitSuccess, SectorError>], in core: SectorCluster) async
-    -> [Int]
-  {
-    await IdleUploadEviction(cluster: core).makeRoom(for: commits, outcomes)
-  }
-}

@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
+internal import Pacing
 internal import Support
 private import Synchronization
 internal import Trust
@@ -60,6 +61,7 @@ package final class DeferredChanges: Sendable {
   private let byteCountMax: Int
   private let backgroundWork: BackgroundWork
   private let log: @Sendable (String) -> Void
+  private let pacer: Pacer = Pacer()
   private let state: Mutex<State> = Mutex(State())
   private let progress: AwaitedTransferProgress = AwaitedTransferProgress()
 
@@ -251,7 +253,12 @@ package final class DeferredChanges: Sendable {
     for file in chosen.filter({ !$0.isSent }).sorted(by: { $0.createdAt < $1.createdAt }) {
       let writer = DeferredFileWriter(tree: self.tree, path: file.path, content: file.content, isOpen: file.isOpen)
       self.backgroundWork.start {
-        self.finish(file, await AwaitedTransferProgress.$current.withValue(self.progress) { await writer.store() })
+        let transfer: Pacer.Transfer = await self.pacer.beginInTurn(file.content.bytes.count)
+        let outcome: DeferredFileWriter.Outcome = await AwaitedTransferProgress.$current.withValue(self.progress) {
+          await writer.store()
+        }
+        self.pacer.end(transfer, wasDelivered: outcome.failure == nil)
+        self.finish(file, outcome)
       }
     }
     return chosen.map { $0.content.info.id }

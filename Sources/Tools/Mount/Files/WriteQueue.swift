@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Pacing
 private import Synchronization
 
 /// Buffers the writes of a program through one opening of a file, with attributes that are set meanwhile, and stores
@@ -25,6 +26,8 @@ actor WriteQueue {
   private let store: Store
   private let backgroundWork: BackgroundWork
   private let bufferedByteCount: MemoryUsage
+  /// Shared by all openings of the mount. Each may have one step in progress even if the window is full.
+  private let pacer: Pacer
   private let writesOrFailurePending = Atomic(false)
   /// Progress of all steps, because a caller that waits for one also waits for those before it.
   private let progress = AwaitedTransferProgress()
@@ -47,9 +50,10 @@ actor WriteQueue {
   /// Maximum number of steps in progress: three that the process stores in one commit, and two on their way.
   private static let concurrentStepsMax = 5
 
-  init(_ backgroundWork: BackgroundWork, _ held: MemoryUsage, store: @escaping Store) {
+  init(_ backgroundWork: BackgroundWork, _ held: MemoryUsage, _ pacer: Pacer, store: @escaping Store) {
     self.backgroundWork = backgroundWork
     self.bufferedByteCount = held
+    self.pacer = pacer
     self.store = store
   }
 
@@ -76,7 +80,10 @@ actor WriteQueue {
         break
       }
       let count = self.bufferedWrite?.bytes.count ?? 0
-      if self.bufferedWrite?.mergeIfAdjacent(bytes, at: offset, clearsSetID: clearsSetID) == true {
+      // A single write stays whole, so that it is stored atomically.
+      if count + bytes.count <= self.pacer.windowByteCount,
+        self.bufferedWrite?.mergeIfAdjacent(bytes, at: offset, clearsSetID: clearsSetID) == true
+      {
         self.bufferedByteCount.add((self.bufferedWrite?.bytes.count ?? 0) - count)
         break
       }
@@ -134,8 +141,9 @@ actor WriteQueue {
 
   /// Returns when the step with this number has begun, or nothing is buffered.
   private func startStepsThrough(_ stepNumber: Int) async {
-    while self.startedStepCount < stepNumber, self.bufferedWrite != nil {
-      if self.startedStepCount - self.endedStepCount < Self.concurrentStepsMax {
+    while self.startedStepCount < stepNumber, let byteCount = self.bufferedWrite?.bytes.count {
+      let runningCount: Int = self.startedStepCount - self.endedStepCount
+      if runningCount == 0 || runningCount < Self.concurrentStepsMax && self.pacer.hasRoom(for: byteCount) {
         self.startNextStep()
       } else {
         await self.waitForStepEnd()
@@ -152,15 +160,17 @@ actor WriteQueue {
     self.predecessorOfNextStep = change
     self.startedStepCount += 1
     let number = self.startedStepCount
+    let transfer: Pacer.Transfer = self.pacer.begin(bytes.bytes.count)
     self.backgroundWork.start {
       await AwaitedTransferProgress.$current.withValue(self.progress) {
-        await self.performStep(number, bytes, change, after: former)
+        await self.performStep(number, bytes, transfer, change, after: former)
       }
     }
   }
 
   private func performStep(
-    _ number: Int, _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?
+    _ number: Int, _ bytes: PendingWrite, _ transfer: Pacer.Transfer, _ change: OpenFileChange,
+    after former: OpenFileChange?
   ) async {
     var failure: (any Error)?
     do { try await self.store(bytes, change, former) } catch { failure = error }
@@ -169,6 +179,7 @@ actor WriteQueue {
       failure = nil
       do { try await self.store(bytes, change, nil) } catch { failure = error }
     }
+    self.pacer.end(transfer, wasDelivered: failure == nil)
     // Failures of steps that depend on a failed one are not reported.
     if let failure, !self.isDrainingAfterFailure {
       (self.failure, self.mustFailNextWrite) = (self.failure ?? failure, true)

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Pacing
+
 /// Limits on the work that a copy has in flight. They bound its memory and its descriptors.
 enum CopyLimits {
   /// Larger files get a stream, and a descriptor, of their own.
@@ -19,16 +21,22 @@ struct CopyJobs<SmallFile: Sendable> {
   typealias Group = ThrowingTaskGroup<Int?, any Error>
 
   private let copyBatch: @Sendable ([SmallFile]) async throws -> Void
+  /// Sizes the batches of an upload, behind which other writers wait in the log; nil for a download.
+  private let pacer: Pacer?
   private var batch: [SmallFile] = []
   private var batchByteCount: UInt64 = 0
   private var batchNumber: Int = 0
   private var runningBatches: Set<Int> = []
   private var streamCount: Int = 0
 
-  init(copyBatch: @escaping @Sendable ([SmallFile]) async throws -> Void) { self.copyBatch = copyBatch }
+  init(isUpload: Bool = false, copyBatch: @escaping @Sendable ([SmallFile]) async throws -> Void) {
+    self.pacer = isUpload ? Pacer() : nil
+    self.copyBatch = copyBatch
+  }
 
   mutating func add(_ file: SmallFile, byteCount: UInt64, to group: inout Group) async throws {
-    if self.batchByteCount + byteCount > CopyLimits.batchByteCountMax { try await self.startBatch(in: &group) }
+    let limit: UInt64 = min(CopyLimits.batchByteCountMax, UInt64(self.pacer?.windowByteCount ?? .max))
+    if self.batchByteCount + byteCount > limit { try await self.startBatch(in: &group) }
     self.batch.append(file)
     self.batchByteCount += byteCount
     if self.batch.count == CopyLimits.batchFileCountMax { try await self.startBatch(in: &group) }
@@ -54,8 +62,12 @@ struct CopyJobs<SmallFile: Sendable> {
     // Wait for the oldest batch: a process cannot recognize a retry that a thousand operations have overtaken.
     let oldest: Int = self.batchNumber - CopyLimits.batchCountMax
     while self.runningBatches.contains(oldest), try await self.waitForOne(in: &group) {}
-    group.addTask { [copyBatch, batch, batchNumber] in
+    let transfer: Pacer.Transfer? = await self.pacer?.beginInTurn(Int(clamping: self.batchByteCount))
+    group.addTask { [copyBatch, batch, batchNumber, pacer] in
+      var wasDelivered: Bool = false
+      defer { if let transfer { pacer?.end(transfer, wasDelivered: wasDelivered) } }
       try await copyBatch(batch)
+      wasDelivered = true
       return batchNumber
     }
     self.runningBatches.insert(self.batchNumber)

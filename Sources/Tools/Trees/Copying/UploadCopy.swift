@@ -88,7 +88,7 @@ package struct UploadCopy: Sendable {
     var deferredSteps = DeferredSteps()
     if pairs.count > 1 { deferredSteps.written = [] }
     try await withThrowingTaskGroup(of: Int?.self) { group in
-      var jobs = CopyJobs<Item> { try await self.copyBatch($0) }
+      var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0) }
       for page in pairs.pages {
         for item in try await self.describe(page) {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)

@@ -87,8 +87,10 @@ enum Retry {
   ) async throws(SectorError) -> Value {
     var pauses = RetryPauses.duringElection
     var hasTakenRetry = false
-    let start = ContinuousClock.now
+    var start = ContinuousClock.now
     return try await Self.repeating(body) { error in
+      // A distant member needs seconds to notice that its leader is gone.
+      if !hasTakenRetry { start = .now }
       guard case .notLeader = error, WriteForwardingVolume.waitsForLeader,
         let pause = pauses.next(elapsed: .now - start)
       else { return false }

@@ -24,23 +24,15 @@ final class WriteMemory: Sendable {
   private static let fullSizeUploadsMax: Int = 8
   /// On a fuller disk, a large commit could be refused although its parts fit, and cause a change of leaders.
   private static let freeDiskByteCountMin: UInt64 = 64 * UInt64(WriteMemory.pieceByteCountMax)
-  /// At this rate, two large commits take half the timeout of a call to the leader.
-  private static let bytesPerSecondMin: Int = 3 << 20
 
   private let counts: Mutex<(uploads: Int, largeCommits: Int)> = Mutex((0, 0))
 
   var largeCommitCount: Int { self.counts.withLock { $0.largeCommits } }
 
   /// The size of the further pieces of a long upload. Four of them fit into a large commit with their tree nodes.
-  var pieceByteCount: Int {
+  func pieceByteCount(within windowByteCount: Int) -> Int {
     let share: Int = 15 * Self.fullSizeUploadsMax / max(self.counts.withLock { $0.uploads }, Self.fullSizeUploadsMax)
-    return Self.pieceByteCountMax / 16 * max(share, 1)
-  }
-
-  /// Whether a commit was so fast that large ones may follow it.
-  static func wasFast(byteCount: Int, since start: ContinuousClock.Instant) -> Bool {
-    // The time of a small commit is mostly latency.
-    .now - start < Duration.seconds(max(byteCount, Self.usualPieceByteCount)) / Self.bytesPerSecondMin
+    return min(Self.pieceByteCountMax / 16 * max(share, 1), windowByteCount)
   }
 
   func registerUpload() -> Reservation {

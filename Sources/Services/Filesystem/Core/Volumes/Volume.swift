@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
+package import Pacing
 package import SectorStore
 package import Sectors
 package import Trust
@@ -12,6 +13,8 @@ package protocol Volume: Sendable {
   var generation: Generation { get }
   /// Size of a sector in this generation, in bytes.
   var sectorSize: Int { get }
+  /// The round trips on which a commit depends.
+  var roundTrips: RoundTrips { get }
 
   /// The newest record, no older than the beginning of the call; nil when the inode does not exist. Its signatures are
   /// not verified.

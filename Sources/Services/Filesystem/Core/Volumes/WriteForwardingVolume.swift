@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Pacing
 internal import SectorStore
 internal import Sectors
 internal import Trust
@@ -43,6 +44,7 @@ struct WriteForwardingVolume: Volume {
 
   var generation: Generation { self.own.generation }
   var sectorSize: Int { self.own.sectorSize }
+  var roundTrips: RoundTrips { self.own.roundTrips }
 
   private func performHereOrAtLeader<Value>(
     _ body: (any Volume) async throws(SectorError) -> Value
