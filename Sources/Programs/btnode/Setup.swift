@@ -41,13 +41,14 @@ struct Setup: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Where the process listens; port 0 chooses a free port (default: 0.0.0.0, port 7777 or the next free one).",
+      "Where the process listens; port 0 chooses a free port (default: all addresses, port 7777 or the next free one).",
       valueName: "host:port"), transform: ListenAddress.parseArgument)
   var listen: ListenAddress?
 
   @Option(
     help: ArgumentHelp(
-      "The address that other machines connect to (default: found automatically).", valueName: "host:port"),
+      "The address that other machines connect to (default: detected, and follows the machine).", valueName: "host:port"
+    ),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 

@@ -37,26 +37,29 @@ struct AddressPublisher: ServiceLifecycle.Service {
   /// The addresses where the process can be reached. Waits until they are known; nil when they never will be.
   let addresses: @Sendable () async -> [NetworkAddress]?
   let logger: Logger
+  /// Whether `addresses` can change while the process runs.
+  var followsMachine: Bool = false
 
   private static let retryBackoff: Backoff = Backoff(from: .milliseconds(250), to: .seconds(10))
   /// How often the credential file is checked. It may have been replaced by one with other addresses.
   private static let credentialFileCheckInterval = Duration.seconds(60)
   /// The second check comes sooner, because a commit of this process's previous run may still have been in flight.
   private static let secondCheckDelay = Duration.seconds(10)
+  private static let machineCheckInterval: Duration = .seconds(2)
   /// How long a member waits to catch up with its leader before it asks the other members for the file.
   private static let catchUpTimeout = Duration.seconds(2)
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
-      let addresses = await self.addresses() ?? []
       var (backoff, lastError) = (Self.retryBackoff, "")
       var checkDelay = Self.secondCheckDelay
       while !Task.isCancelled {
         do {
+          let addresses: [NetworkAddress] = await self.addresses() ?? []
           // Without addresses, keep the published ones.
           if !addresses.isEmpty { try await self.publish(addresses) }
           (backoff, lastError) = (Self.retryBackoff, "")
-          try await Task.sleep(for: checkDelay)
+          try await self.wait(checkDelay, whileAt: addresses)
           checkDelay = Self.credentialFileCheckInterval
         } catch {
           if Task.isCancelled { break }
@@ -70,6 +73,14 @@ struct AddressPublisher: ServiceLifecycle.Service {
         }
       }
     }
+  }
+
+  private func wait(_ delay: Duration, whileAt addresses: [NetworkAddress]) async throws {
+    guard self.followsMachine else { return try await Task.sleep(for: delay) }
+    let end: ContinuousClock.Instant = .now + delay
+    repeat {
+      try await ProcessWideTimer.next(every: Self.machineCheckInterval)
+    } while await self.addresses() ?? [] == addresses && ContinuousClock.now < end
   }
 
   /// Updates the credential file. The change is durable on a majority when this returns.
@@ -147,11 +158,12 @@ extension AddressPublisher {
   /// - Parameters:
   ///   - listening: the addresses where the process listens; never empty.
   static func addressesToPublish(
-    _ configuration: NodeConfiguration, _ storedState: StoredNodeState, listening: [NetworkAddress]
+    _ configuration: NodeConfiguration, _ storedState: StoredNodeState, listening: [NetworkAddress],
+    detectedHost: String? = nil
   ) throws -> [NetworkAddress] {
     let pair = storedState.pairedAddresses.flatMap { $0.advertise == storedState.advertise ? $0 : nil }
     let described = try ListenAddress(parsing: pair?.listen ?? storedState.listen)
-    var knownHost: String?
+    var knownHost: String? = detectedHost
     if let advertise = configuration.advertise, let first = advertise.first {
       // If `advertise` only names the former address to listen on, it follows `listen`.
       guard configuration.listen != described, advertise.count == 1, try LocalAddress.names(first, socket: described)

@@ -54,6 +54,12 @@ struct StoredNodeState: Codable, Hashable, Sendable {
     }
   }
 
+  /// Marks a value of `advertise` as detected. An edit of `advertise` voids the mark.
+  struct Detection: Codable, Hashable, Sendable {
+    var address: DetectedAddress
+    var published: [String]
+  }
+
   var version = StoredNodeState.currentVersion
   /// The address where the node listens, unless the configuration sets another; `host:port`.
   var listen: String
@@ -61,6 +67,7 @@ struct StoredNodeState: Codable, Hashable, Sendable {
   var advertise: [String]
   /// Both values at the last change of `advertise`. Shows whether `listen` alone was edited since.
   var pairedAddresses: AddressPair?
+  var detection: Detection?
   /// The domain's name in DNS.
   var dns: DNS?
   /// The generation that this process belongs to; nil for a process that joined the root's cluster, or does not know it
@@ -91,7 +98,7 @@ struct StoredNodeState: Codable, Hashable, Sendable {
 
   private enum CodingKeys: String, CodingKey {
     case version, listen, advertise, dns, generation, sectorSize, startFrom, readcaps, directory, above, claim
-    case claimedGeneration, completedRecovery, pairedAddresses
+    case claimedGeneration, completedRecovery, pairedAddresses, detection
   }
 
   /// Whether a member of the file belongs to the state, and is not a group of settings.
@@ -111,6 +118,22 @@ struct StoredNodeState: Codable, Hashable, Sendable {
   mutating func pairAddresses() {
     guard self.pairedAddresses?.advertise != self.advertise else { return }
     self.pairedAddresses = AddressPair(listen: self.listen, advertise: self.advertise)
+  }
+
+  /// Nil if `advertise` is fixed.
+  var detectedAddress: DetectedAddress? {
+    if self.advertise == DetectedAddress.setting { return DetectedAddress() }
+    return self.detection.flatMap { $0.published == self.advertise ? $0.address : nil }
+  }
+
+  /// Replaces a detected address. `advertise` gets a plain address, which earlier releases can read.
+  mutating func follow(_ detected: DetectedAddress) {
+    guard self.detectedAddress != nil, let host = detected.host,
+      let address = try? NetworkAddress(host: host, port: NetworkAddress(parsing: self.listen).port)
+    else { return }
+    self.advertise = ["\(address)"]
+    self.detection = Detection(address: detected, published: self.advertise)
+    self.pairAddresses()
   }
 
   init(readingFrom path: String) throws(NodeError) {

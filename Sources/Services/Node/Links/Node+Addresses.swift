@@ -15,25 +15,21 @@ extension Node {
       identity: identity.credential, key: identity.keys.signing,
       storingCluster: self.clusterStoringOwnCredential(server.context, server.components.member?.sectors),
       addresses: server.dialableAddresses,
-      logger: self.logger)
+      logger: self.logger, followsMachine: self.configuration.detectsAddress)
   }
 
   /// The addresses at which other processes should dial this one. Waits until they are known; nil when they never will
   /// be.
-  func dialableAddressesOnceKnown(_ transport: NodeServerTransport) throws -> @Sendable () async -> [NetworkAddress]? {
+  func dialableAddressesOnceKnown(
+    _ transport: NodeServerTransport, _ context: NodeContext
+  ) throws -> @Sendable () async -> [NetworkAddress]? {
     // The process must also start on a full disk.
     _ = try? StoredNodeState.update(in: self.directory) { $0.pairAddresses() }
     let storedState = try StoredNodeState(readingFrom: self.directory.stateFile)
-    let (configuration, logger) = (self.configuration, self.logger)
-    return {
-      guard let listening = try? await transport.listeningAddresses, !listening.isEmpty else { return nil }
-      do {
-        return try AddressPublisher.addressesToPublish(configuration, storedState, listening: listening)
-      } catch {
-        logger.error("the address to publish is unknown", metadata: ["error": "\(error)"])
-        return nil
-      }
-    }
+    let own: OwnAddresses = OwnAddresses(
+      self.configuration, storedState, transport: transport, broker: context.network.links.broker,
+      cache: self.processCache(context))
+    return { await own.current() }
   }
 
   /// The present and former addresses of this process, from its files and from its credential in the cluster.

@@ -115,9 +115,10 @@ extension Node {
         pool: network.pool,
         logger: self.logger)
     }
-    let (links, broker, ownAddresses) = (server.outboundLinks, network.links.broker, server.dialableAddresses)
+    let (links, ownAddresses) = (server.outboundLinks, server.dialableAddresses)
     return BackgroundJob(name: "OutboundLinkService") { [search] in
-      if let addresses = await ownAddresses() { broker.setOwnAddresses(addresses) }
+      // The broker must know the addresses before the first link.
+      _ = await ownAddresses()
       async let searching: Void? = search?.run()
       await links.run()
       await searching

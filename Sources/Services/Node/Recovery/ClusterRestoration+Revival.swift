@@ -99,7 +99,7 @@ extension ClusterRestoration {
         backup: backup, principals: principals, hasFormerCredentialList: false, process: made.identity.credential.path,
         incarnation: warrant?.incarnation,
         recreatedProcess: RecreatedProcess(
-          listen: made.listen, address: made.address, owner: made.owner?.path,
+          listen: made.addresses.listen, address: made.addresses.advertised, owner: made.owner?.path,
           hasFormerKeys: made.owner?.hasFormerKeys ?? false))
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
@@ -129,8 +129,7 @@ extension ClusterRestoration {
   private struct ReissuedCredentials {
     let identity: NodeDirectory.Identity
     let file: CredentialFile
-    let listen: ListenAddress
-    let address: NetworkAddress
+    let addresses: ProcessAddresses
     let owner: Owner?
   }
 
@@ -149,9 +148,10 @@ extension ClusterRestoration {
       guard let process = maker ?? credentials.processes(in: .root).first else {
         throw NodeError.restoreFailed("the backup has no process in the root directory")
       }
-      let (listen, address) = try self.chooseAddresses(process.credential, in: directory)
+      let own: ProcessAddresses = try self.chooseAddresses(process.credential, in: directory)
       let keys = OwnerOnlyFiles.exists(directory.key) ? try directory.keys() : PrincipalKeys()
-      let file = try Self.issueReplacementCredential(.process, process, keys, by: root, addresses: [address], at: now)
+      let file = try Self.issueReplacementCredential(
+        .process, process, keys, by: root, addresses: [own.advertised], at: now)
       let verifier = ChainVerifier(root: root.root)
       let identity = NodeDirectory.Identity(root: root.root, keys: keys, file: try file.verify(with: verifier, at: now))
 
@@ -188,7 +188,7 @@ extension ClusterRestoration {
         former.note(
           FormerCredential(file, removed: WallClock.nanoseconds(), isReplaced: true, verifier: verifier))
       }
-      return ReissuedCredentials(identity: identity, file: file, listen: listen, address: address, owner: owner)
+      return ReissuedCredentials(identity: identity, file: file, addresses: own, owner: owner)
     } catch {
       store.stopWithoutCheckpoint()
       throw error
@@ -233,28 +233,23 @@ extension ClusterRestoration {
 
   private func chooseAddresses(
     _ former: CredentialFile, in directory: NodeDirectory
-  ) throws -> (ListenAddress, NetworkAddress) {
-    func advertisedHere(_ listen: ListenAddress) throws -> NetworkAddress {
-      try LocalAddress.advertised(for: listen, reachedAt: DefaultRoute.address())
-    }
+  ) throws -> ProcessAddresses {
+    let chosen: NetworkAddress? = self.processSettings.advertise
     if let listen = self.processSettings.listen {
-      let listen = try LocalAddress.withChosenPort(listen)
-      return (listen, try self.processSettings.advertise ?? advertisedHere(listen))
+      return try ProcessAddresses(listen: LocalAddress.withChosenPort(listen), chosen: chosen)
     }
     if OwnerOnlyFiles.exists(directory.stateFile) {
-      let storedState = try StoredNodeState(readingFrom: directory.stateFile)
-      let listen = try ListenAddress(parsing: storedState.listen)
-      let advertised = try storedState.advertise.first.map { try NetworkAddress(parsing: $0) }
-      return (listen, try self.processSettings.advertise ?? advertised ?? LocalAddress.advertised(for: listen))
+      let stored: ProcessAddresses = try ProcessAddresses(StoredNodeState(readingFrom: directory.stateFile))
+      return chosen.map { ProcessAddresses(listen: stored.listen, advertised: $0) } ?? stored
     }
     for address in former.addresses?.addresses.addresses ?? [] {
       let listen = ListenAddress(host: address.host, port: address.port)
-      if (try? LocalAddress.isFree(listen)) != nil { return (listen, self.processSettings.advertise ?? address) }
+      if (try? LocalAddress.isFree(listen)) != nil { return try ProcessAddresses(listen: listen, chosen: chosen) }
     }
     // The process is on another machine now, so it listens on all addresses, at the port that people know.
     let port = former.addresses?.addresses.addresses.first?.port ?? 0
     let listen = try LocalAddress.withChosenPort(ListenAddress(host: "0.0.0.0", port: port))
-    return (listen, try self.processSettings.advertise ?? advertisedHere(listen))
+    return try ProcessAddresses(listen: listen, chosen: chosen)
   }
 
   /// Writes everything except for the store. The credential comes last, because it makes the directory a complete node.
@@ -264,7 +259,7 @@ extension ClusterRestoration {
   ) throws {
     if !OwnerOnlyFiles.exists(directory.key) { try directory.create(made.identity.keys, at: directory.key) }
     try OwnerOnlyFiles.write(Array(root.root.pemRepresentation.utf8), to: directory.rootCertificate)
-    var storedState = StoredNodeState(listen: "\(made.listen)", advertise: ["\(made.address)"])
+    var storedState = made.addresses.storedState
     storedState.generation = Generation.root.rawValue
     storedState.sectorSize = backup.sectorSize
     if OwnerOnlyFiles.exists(directory.stateFile) {
@@ -277,7 +272,7 @@ extension ClusterRestoration {
       try Profile.create(
         at: directory.profile, root: root.root, credential: owner.chain, keys: owner.keys, authority: authority,
         path: owner.path,
-        processes: [.init(path: made.identity.credential.path.description, addresses: ["\(made.address)"])])
+        processes: [.init(path: made.identity.credential.path.description, addresses: made.addresses.forLocalProfile)])
     }
     do { try OwnerOnlyFiles.write(made.file.bytes, to: directory.credential) } catch {
       // Another attempt makes other keys, and refuses a directory with a profile.

@@ -18,7 +18,7 @@ struct NodeServer {
   let transport: NodeServerTransport
   let server: GRPCServer<NodeServerTransport>
   let outboundLinks: OutboundLinks
-  /// The addresses at which other processes should dial this one; see ``Node/dialableAddressesOnceKnown(_:)``.
+  /// The addresses at which other processes should dial this one; see ``Node/dialableAddressesOnceKnown(_:_:)``.
   let dialableAddresses: @Sendable () async -> [NetworkAddress]?
 }
 
@@ -51,7 +51,7 @@ extension Node {
     let transport = try self.makeTransport(components, context, router)
     let links = context.network.links
     let outboundLinks = links.outboundLinks(transport)
-    let addresses = try self.dialableAddressesOnceKnown(transport)
+    let addresses = try self.dialableAddressesOnceKnown(transport, context)
     var handlers = try self.clientServiceHandlers(components) + components.memberHandlers
     if let router { handlers.append(router.handler) }
     if let files = components.clients?.files { handlers.append(WebLinkServiceHandler(files)) }

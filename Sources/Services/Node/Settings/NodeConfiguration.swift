@@ -25,6 +25,8 @@ package struct NodeConfiguration: Sendable {
   /// `advertise`: the addresses that other processes should dial; nil for those that the process listens on. They are
   /// published in the process's credential file soon after the start.
   package var advertise: [NetworkAddress]?
+  /// Whether the published address follows the machine. `advertise` is nil then.
+  var detectsAddress: Bool = false
   /// `log.level`: trace, debug, info, notice, warning, error or critical.
   package var logLevel = Logger.Level.info
   /// `log.format`: text, json or journal.
@@ -128,7 +130,25 @@ package struct NodeConfiguration: Sendable {
       guard case .setting(let name, _) = error, name.hasPrefix("OTEL_") else { throw error }
       self.traceSettingsError = error
     }
-    self.advertise = try await Self.addresses("advertise", reader)
+    let overrides: ConfigReader = Self.reader(flags: flags, environment: environment, files: files.dropLast())
+    if await Self.asksForDetection(overrides, directory) {
+      self.detectsAddress = self.listen.isWildcard
+    } else {
+      self.advertise = try await Self.addresses("advertise", reader)
+    }
+  }
+
+  /// - Parameter overrides: the settings without `node.json`.
+  private static func asksForDetection(_ overrides: ConfigReader, _ directory: NodeDirectory) async -> Bool {
+    do {
+      if let texts = try await overrides.fetchStringArray(forKey: Self.key("advertise")) {
+        return texts == DetectedAddress.setting
+      }
+      return try StoredNodeState(readingFrom: directory.stateFile).detectedAddress != nil
+    } catch {
+      // Reading the addresses or the state reports the error.
+      return false
+    }
   }
 
   private mutating func readLimits(_ reader: ConfigReader) async throws(NodeError) {

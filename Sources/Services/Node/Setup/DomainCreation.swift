@@ -15,6 +15,8 @@ package struct DomainCreation: Sendable {
   package var listen: ListenAddress
   /// The address that other processes dial; nil for the address where the process listens.
   package var advertise: NetworkAddress?
+  /// Set if `advertise` follows the machine.
+  var detected: DetectedAddress?
   package var processName: String
   package var userName: String
   package var sectorSize: Int
@@ -102,9 +104,10 @@ package struct DomainCreation: Sendable {
     try directory.create(node.keys, at: directory.key)
     try OwnerOnlyFiles.write(Array(authority.root.pemRepresentation.utf8), to: directory.rootCertificate)
     try OwnerOnlyFiles.write(node.file.bytes, to: directory.credential)
-    try self.writeProfile(in: directory, person, authority, process: process, address: address, now)
+    let addresses: ProcessAddresses = ProcessAddresses(listen: listen, advertised: address, detected: self.detected)
+    try self.writeProfile(in: directory, person, authority, process: process, addresses: addresses.forLocalProfile, now)
     try await self.makeStore(in: directory, node: node, person: person, root: rootKeys, authority: authority, now)
-    var storedState = StoredNodeState(listen: "\(listen)", advertise: ["\(address)"])
+    var storedState = addresses.storedState
     storedState.generation = Generation.root.rawValue
     storedState.sectorSize = self.sectorSize
     try storedState.write(to: directory.stateFile)
@@ -132,7 +135,7 @@ package struct DomainCreation: Sendable {
   /// the root's key can be stored offline.
   private func writeProfile(
     in directory: NodeDirectory, _ person: NewPrincipal, _ root: CertificateAuthority, process: TreePath,
-    address: NetworkAddress, _ now: Date
+    addresses: [String], _ now: Date
   ) throws {
     let keys = PrincipalKeys()
     let chain = try root.issueAuthority(
@@ -140,7 +143,7 @@ package struct DomainCreation: Sendable {
     try Profile.create(
       at: directory.profile, root: root.root, credential: person.file.chain, keys: person.keys,
       authority: Profile.Authority(chain: chain, keys: keys), path: person.path,
-      processes: [Profile.Process(path: process.description, addresses: ["\(address)"])])
+      processes: [Profile.Process(path: process.description, addresses: addresses)])
     guard let dns else { return }
     do { try Profile.setDNS(dns, in: directory.profile) } catch {
       if case .malformed = error.problem { throw NodeError.setting("dns", expected: "a DNS name") }

@@ -24,6 +24,13 @@ package struct Enrollment: Sendable {
   ///     of an existing node if `listen` is nil, too.
   /// - Returns: the request in PEM, which contains no secret.
   package func makeCredentialRequest(listen: ListenAddress?, advertise: NetworkAddress?) async throws -> String {
+    try await self.makeCredentialRequest(listen: listen, advertise: advertise, detected: nil)
+  }
+
+  /// - Parameter detected: set if `advertise` follows the machine.
+  func makeCredentialRequest(
+    listen: ListenAddress?, advertise: NetworkAddress?, detected: DetectedAddress?
+  ) async throws -> String {
     let names = try OwnerOnlyFiles.list(self.directory.path)
     let hasContents = names.map { !InPlaceDirectoryCreation.isVacant($0) } ?? false
     if hasContents, !OwnerOnlyFiles.exists(self.directory.key) || !OwnerOnlyFiles.exists(self.directory.stateFile) {
@@ -32,26 +39,28 @@ package struct Enrollment: Sendable {
     let storedState: StoredNodeState
     if hasContents {
       try OwnerOnlyFiles.requirePrivate(directory: self.directory.path)
-      let new = try listen.map { try Self.makeStoredStateFromAddresses($0, advertise) }
+      let new = try listen.map { try Self.makeStoredStateFromAddresses($0, advertise, detected) }
       storedState = try StoredNodeState.update(in: self.directory) { present in
         if let new {
           (present.listen, present.advertise) = (new.listen, new.advertise)
-          present.pairedAddresses = new.pairedAddresses
+          (present.pairedAddresses, present.detection) = (new.pairedAddresses, new.detection)
         } else if let advertise {
-          present.advertise = ["\(advertise)"]
+          (present.advertise, present.detection) = (["\(advertise)"], nil)
           present.pairedAddresses = .init(listen: present.listen, advertise: present.advertise)
         }
       }
     } else {
       guard let listen else { throw NodeError.setting("listen", expected: NetworkAddress.form) }
-      storedState = try Self.makeStoredStateFromAddresses(listen, advertise)
+      storedState = try Self.makeStoredStateFromAddresses(listen, advertise, detected)
       try await OwnerOnlyFiles.createDirectoryAtomically(self.directory.path) { temporary in
         let new = NodeDirectory(temporary)
         try new.create(PrincipalKeys(), at: new.key)
         try storedState.write(to: new.stateFile)
       }
     }
-    let addresses = try storedState.advertise.map { try NetworkAddress(parsing: $0) }
+    let addresses: [NetworkAddress] =
+      try storedState.detectedAddress == nil
+      ? storedState.advertise.map { try NetworkAddress(parsing: $0) } : [ProcessAddresses(storedState).advertised]
     // Newer addresses need a higher serial. The time is always higher, so the last serial need not be stored.
     let now = WallClock.milliseconds()
     return try CredentialRequest(
@@ -60,11 +69,11 @@ package struct Enrollment: Sendable {
   }
 
   private static func makeStoredStateFromAddresses(
-    _ listen: ListenAddress, _ advertise: NetworkAddress?
+    _ listen: ListenAddress, _ advertise: NetworkAddress?, _ detected: DetectedAddress?
   ) throws(NodeError) -> StoredNodeState {
     let listen = try LocalAddress.withChosenPort(listen)
     let address = if let advertise { advertise } else { try LocalAddress.advertised(for: listen) }
-    return StoredNodeState(listen: "\(listen)", advertise: ["\(address)"])
+    return ProcessAddresses(listen: listen, advertised: address, detected: detected).storedState
   }
 
   /// Gives the node new certificates for its keys, even if the present ones have expired. The cluster need not be

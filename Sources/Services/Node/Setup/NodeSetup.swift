@@ -42,12 +42,13 @@ package struct NodeSetup: Sendable {
     _ processName: String, user: String, dns: String?
   ) async throws -> (Outcome, DomainCreation.Result) {
     let directory = try self.chooseDirectory(for: processName)
-    let (listen, address) = try self.chooseAddresses(DefaultRoute.address())
-    let creation = DomainCreation(
-      listen: listen, advertise: address, processName: processName, userName: user, dns: dns, isClosed: true,
+    let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
+    var creation = DomainCreation(
+      listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns, isClosed: true,
       trashDays: Self.trashDays, formatLevel: DomainCreation.formatLevelMax)
+    creation.detected = own.detected
     let result = try await creation.run(at: directory)
-    return (Outcome(directory: directory, listen: listen, address: address), result)
+    return (Outcome(directory: directory, listen: own.listen, address: own.advertised), result)
   }
 
   // MARK: Joining a domain
@@ -59,13 +60,14 @@ package struct NodeSetup: Sendable {
     guard introduction.isProcess else { throw InvitationError.otherKind(isProcess: false) }
     let directory = try self.chooseDirectory(for: introduction.path.components.last.map { "\($0)" } ?? "")
     let joined = try Self.addressesOfJoinedProcess(in: directory, introduction)
-    let (listen, address) = try joined ?? self.chooseAddresses(introduction.localHostAddress)
+    let own: ProcessAddresses = try joined ?? self.chooseAddresses(connectedFrom: introduction.localHostAddress)
     let enrollment = Enrollment(directory)
-    let request = try await enrollment.makeCredentialRequest(listen: listen, advertise: address)
+    let request = try await enrollment.makeCredentialRequest(
+      listen: own.listen, advertise: own.advertised, detected: own.detected)
     let package = try await guest.join(introduction, request: request)
     _ = try enrollment.join(package)
     await guest.reportJoined(introduction)
-    return (Outcome(directory: directory, listen: listen, address: address), package)
+    return (Outcome(directory: directory, listen: own.listen, address: own.advertised), package)
   }
 
   /// The addresses of the invited process, if an interrupted attempt has already stored its credential. The process can
@@ -74,14 +76,13 @@ package struct NodeSetup: Sendable {
   /// - Throws: `directoryInUse` if the directory belongs to another process.
   private static func addressesOfJoinedProcess(
     in directory: NodeDirectory, _ introduction: InvitationJoiner.Introduction
-  ) throws -> (ListenAddress, NetworkAddress)? {
+  ) throws -> ProcessAddresses? {
     guard OwnerOnlyFiles.exists(directory.credential) else { return nil }
     let present = try? CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential)).claims.domainPath
     let storedState = try StoredNodeState(readingFrom: directory.stateFile)
-    guard let present, present.domain == introduction.root.domain, present.path == introduction.path,
-      let address = storedState.advertise.first
+    guard let present, present.domain == introduction.root.domain, present.path == introduction.path
     else { throw NodeError.directoryInUse(directory.path) }
-    return (try ListenAddress(parsing: storedState.listen), try NetworkAddress(parsing: address))
+    return try ProcessAddresses(storedState)
   }
 
   // MARK: Defaults
@@ -110,26 +111,36 @@ package struct NodeSetup: Sendable {
 
   /// Chooses the address to listen on, and the address that other processes dial.
   ///
-  /// - Parameter host: an address by which other machines reach this one, if one is known.
-  func chooseAddresses(_ host: String?) throws -> (ListenAddress, NetworkAddress) {
+  /// - Parameter host: this machine's end of a connection to the domain; nil to use the default route.
+  func chooseAddresses(connectedFrom host: String?, in network: MachineNetwork = .current()) throws -> ProcessAddresses
+  {
     // Check this first. Otherwise the machine would join, but its process could not start.
     if let wanted = self.listen, wanted.port != 0, try !LocalAddress.isFree(wanted) {
       throw NodeError.cannotListen(
         "\(wanted)",
         why: "another program uses it, or this user may not; choose another port with --listen, or leave it out")
     }
-    let listen = try LocalAddress.withChosenPort(try self.listen ?? Self.defaultListenAddress())
-    return (listen, try self.advertise ?? LocalAddress.advertised(for: listen, reachedAt: host))
+    let wildcard: String = self.wildcard(connectedFrom: host, in: network)
+    let listen = try LocalAddress.withChosenPort(try self.listen ?? Self.defaultListenAddress(wildcard))
+    return try ProcessAddresses(listen: listen, chosen: self.advertise, connectedFrom: host, in: network)
   }
 
-  private static func defaultListenAddress() throws(NodeError) -> ListenAddress {
+  /// `::`, which includes IPv4, if other machines may dial the process over IPv6. Otherwise `0.0.0.0`.
+  func wildcard(connectedFrom host: String?, in network: MachineNetwork) -> String {
+    let dialled: String? =
+      self.advertise?.host ?? DetectedAddress(connectedFrom: host, in: network, allowsIPv6: true).host
+    let isIPv4: Bool = dialled?.allSatisfy { $0.isNumber || $0 == "." } ?? true
+    return !isIPv4 && network.addresses.contains(where: \.isIPv6) ? "::" : "0.0.0.0"
+  }
+
+  private static func defaultListenAddress(_ host: String) throws(NodeError) -> ListenAddress {
     let first = InvitationTicket.defaultPort
     for port in first..<first + self.portAttemptsMax {
-      let address = ListenAddress(host: "0.0.0.0", port: port)
+      let address = ListenAddress(host: host, port: port)
       if try LocalAddress.isFree(address) { return address }
     }
     throw .cannotListen(
-      "0.0.0.0:\(first)",
+      "\(ListenAddress(host: host, port: first))",
       why: "neither this port nor the next ones are free; choose another port with --listen")
   }
 }
@@ -137,4 +148,5 @@ package struct NodeSetup: Sendable {
 extension ListenAddress {
   /// Whether this stands for all addresses of the machine.
   var isWildcard: Bool { self.host == "0.0.0.0" || self.host == "::" }
+  var isIPv6: Bool { self.host.contains(":") }
 }

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import Glibc
+internal import NIOCore
+
+/// The IP addresses of this machine at one moment.
+struct MachineNetwork: Sendable {
+  struct Address: Sendable {
+    var host: String
+    var interface: String
+    /// The metric of the interface's default route for this kind of address; nil without such a route.
+    var defaultRouteMetric: UInt32?
+    /// False for an address that is link-local, temporary, deprecated, or not confirmed yet.
+    var isLasting: Bool = true
+
+    var isIPv6: Bool { self.host.contains(":") }
+  }
+
+  /// The addresses of connected interfaces, in the kernel's order.
+  var addresses: [Address]
+
+  /// `IFF_LOWER_UP`: the interface is up, and has a carrier.
+  private static let connectedFlag: UInt32 = 0x1_0000
+  /// `IFA_F_TEMPORARY`, `IFA_F_DADFAILED`, `IFA_F_DEPRECATED` and `IFA_F_TENTATIVE`.
+  private static let transientFlags: UInt32 = 0x01 | 0x08 | 0x20 | 0x40
+
+  /// Empty if the kernel does not answer.
+  static func current() -> MachineNetwork {
+    // The systemd unit hides `/proc/net`, but not `/proc/self/net`.
+    MachineNetwork(Self.connectedAddresses()) { (try? OwnerOnlyFiles.readText("/proc/self/net/\($0)")) ?? "" }
+  }
+
+  private static func connectedAddresses() -> [Address] {
+    var first: UnsafeMutablePointer<ifaddrs>?
+    guard getifaddrs(&first) == 0, let first else { return [] }
+    defer { freeifaddrs(first) }
+    return sequence(first: first.pointee) { $0.ifa_next?.pointee }.compactMap { (entry: ifaddrs) -> Address? in
+      guard entry.ifa_flags & Self.connectedFlag != 0, let address = entry.ifa_addr else { return nil }
+      let socket: SocketAddress? =
+        switch Int32(address.pointee.sa_family) {
+        case AF_INET: SocketAddress(UnsafeRawPointer(address).loadUnaligned(as: sockaddr_in.self))
+        case AF_INET6: SocketAddress(UnsafeRawPointer(address).loadUnaligned(as: sockaddr_in6.self))
+        default: nil
+        }
+      return socket?.ipAddress.map { Address(host: $0, interface: String(cString: entry.ifa_name)) }
+    }
+  }
+}
+
+extension MachineNetwork {
+  /// Adds routes and flags to addresses.
+  ///
+  /// - Parameter table: returns the text of a file in `/proc/net`.
+  init(_ addresses: [Address], table: (String) -> String) {
+    func rows(_ name: String, columns: Int) -> [[Substring]] {
+      table(name).utf8.split(separator: UInt8(ascii: "\n"))
+        .map { $0.split { $0 <= UInt8(ascii: " ") }.map { Substring($0) } }.filter { $0.count >= columns }
+    }
+    // Interface, destination, gateway, flags, two counts, metric, mask.
+    let routes4: [(Substring, UInt32?)] = rows("route", columns: 8).filter { $0[7] == "00000000" }
+      .map { ($0[0], UInt32($0[6])) }
+    // Destination and source with their lengths, gateway, metric, two counts, flags, interface. Routes on `lo` reject.
+    let routes6: [(Substring, UInt32?)] = rows("ipv6_route", columns: 10).filter { $0[1] == "00" && $0[9] != "lo" }
+      .map { ($0[9], UInt32($0[5], radix: 16)) }
+    // Address, index, length, scope, flags, interface.
+    let transient: [String] = rows("if_inet6", columns: 6).compactMap { row in
+      guard let flags = UInt32(row[4], radix: 16), flags & Self.transientFlags != 0,
+        let number = UInt128(row[0], radix: 16)
+      else { return nil }
+      return try? SocketAddress(packedIPAddress: ByteBuffer(integer: number), port: 0).ipAddress
+    }
+    self.addresses = addresses.map { address in
+      let routes: [(Substring, UInt32?)] = address.isIPv6 ? routes6 : routes4
+      let isLinkLocal: Bool = address.host.hasPrefix("169.254.") || address.host.hasPrefix("fe80:")
+      return Address(
+        host: address.host, interface: address.interface,
+        defaultRouteMetric: routes.filter { $0.0 == address.interface }.compactMap(\.1).min(),
+        isLasting: !isLinkLocal && !transient.contains(address.host))
+    }
+  }
+}
