@@ -77,6 +77,20 @@ struct InvitationTests {
     }
   }
 
+  @Test("A profile keeps the address by which it joined, before the published one")
+  func otherAddress() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let ann = self.profile("ann")
+      _ = try await self.inviting(to: cluster) { ticket in
+        // The same socket under another name: its IPv4 address as one number.
+        let number = ticket.address.host.split(separator: ".").compactMap { Int($0) }.reduce(0) { $0 * 256 + $1 }
+        let via = try NetworkAddress(host: "\(number)", port: ticket.address.port)
+        _ = try await Profile.join(with: InvitationTicket(ticket.code, at: via), in: ann)
+        #expect(try Profile(contentsOf: ann).startingPoints.map(\.address) == [via, ticket.address])
+      }.get()
+    }
+  }
+
   @Test("A machine can repeat its setup if it was interrupted after the credential was stored")
   func interruptedSetup() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -25,7 +25,8 @@ extension Profile {
       return try self.makeCredentialRequest(at: directory)
     }
     let package = try await guest.join(introduction, request: request)
-    try await LocalFile.onThread { try self.join(package, in: directory) }
+    let reached: Process = Process(path: "\(introduction.meetingPoint)", addresses: ["\(ticket.address)"])
+    try await LocalFile.onThread { try self.join(package, in: directory, through: reached) }
     await guest.reportJoined(introduction)
     return package
   }

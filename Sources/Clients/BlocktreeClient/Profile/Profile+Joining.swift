@@ -64,7 +64,9 @@ extension Profile {
   }
 
   /// Completes a profile directory with a join package, which must be for the keys in that directory.
-  package static func join(_ package: JoinPackage, in directory: String) throws {
+  ///
+  /// - Parameter reached: the process that has delivered the package, at the address that has worked.
+  package static func join(_ package: JoinPackage, in directory: String, through reached: Process? = nil) throws {
     try PrivateFiles.requirePrivate(directory: directory)
     let keyPath = "\(directory)/\(FileName.key)"
     let keys: PrincipalKeys
@@ -78,8 +80,15 @@ extension Profile {
     // When a profile is renewed, keep its other settings.
     let former = try? ProfileDescription(readingFrom: "\(directory)/\(FileName.description)")
     let known = former?.processes.map { Process(path: $0.path, addresses: $0.addresses) } ?? []
+    var offered: [Process] = package.processes
+    if let reached,
+      !offered.contains(where: { $0.hasSamePath(as: reached) && $0.addresses.starts(with: reached.addresses) })
+    {
+      offered = self.mergedProcesses([reached], offered)
+    }
     let description = ProfileDescription(
-      path: verified.credential.path.description, processes: self.mergedProcesses(known, package.processes),
+      path: verified.credential.path.description,
+      processes: self.mergedProcesses(known, offered + offered.compactMap(self.onLoopback)),
       dns: former == nil ? package.domainDNSName : former?.dnsName)
     try PrivateFiles.write(package.root.pemRepresentation, to: "\(directory)/\(FileName.root)")
     try PrivateFiles.write(verified.credential.chain.pemRepresentation, to: "\(directory)/\(FileName.credential)")
@@ -90,6 +99,13 @@ extension Profile {
 }
 
 extension Profile {
+  /// A process of this machine at its loopback address, which still works after the machine's address has changed.
+  private static func onLoopback(_ process: Process) -> Process? {
+    process.addresses.compactMap { try? NetworkAddress(parsing: $0) }
+      .first { !$0.isLoopback && $0.isOnThisMachine == true }
+      .map { Process(path: process.path, addresses: [$0.onLoopback]) }
+  }
+
   /// Merges two lists of processes without duplicates. Known addresses come first: they may be the only ones that this
   /// machine can reach.
   private static func mergedProcesses(_ known: [Process], _ news: [Process]) -> [Process] {
