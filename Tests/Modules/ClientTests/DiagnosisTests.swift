@@ -99,6 +99,33 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("A stale address or an earlier release replaces the report that the process does not answer")
+  func explainedSilence() {
+    let moved = Self.diagnosis([Self.silent(1, .timedOut)]) {
+      $0.staleAddresses = [
+        .init(process: "/node1", address: "10.0.0.1:7777", source: .profile, loopback: "127.0.0.1:7777")
+      ]
+    }
+    self.expect(
+      moved, [(.critical, "/node1 runs on this machine, which no longer has the address 10.0.0.1:7777 in your profile")]
+    )
+    let outdated = Self.diagnosis(Self.members() + [Self.silent(4, .other("closed"))]) {
+      $0.outdatedProcesses = [.init(process: "/node4", formatLevel: 3)]
+    }
+    self.expect(
+      outdated, [(.warning, "/node4 waits to join its cluster, but its release does not support format level 3")])
+  }
+
+  @Test(
+    "A published address that the machine lacks is a problem, unless it may be a forwarded port",
+    arguments: [("192.168.1.2:7777", false), ("[2001:db8::2]:7777", false), ("203.0.113.2:7777", true)])
+  func staleAddress(address: String, isWell: Bool) {
+    let diagnosis = Self.diagnosis(Self.members()) {
+      $0.staleAddresses = [.init(process: "/node1", address: address, source: .process, loopback: "127.0.0.1:7777")]
+    }
+    #expect(diagnosis.isWell == isWell && diagnosis.findings.map { $0.problem.contains(address) } == [true])
+  }
+
   @Test("Directories and owners that use more than their limit on space get a remark")
   func spaceLimits() {
     let diagnosis = Self.diagnosis(Self.members()) { facts in

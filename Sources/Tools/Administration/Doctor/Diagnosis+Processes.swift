@@ -16,7 +16,9 @@ extension Diagnosis {
     }
     var kinds: [FaultGroup] = []
     var groups: [FaultGroup: [DomainFacts.Process]] = [:]
-    for process in facts.processes {
+    let explained: [String] =
+      facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.outdatedProcesses.map(\.process)
+    for process in facts.processes where !explained.contains(process.name) {
       guard let fault = self.fault(of: process, facts) else { continue }
       // If one process refuses the caller, all processes do. Report this only once.
       let kind = FaultGroup(directory: fault == .callerRefused ? "/" : process.directory, fault: fault)
@@ -81,9 +83,10 @@ extension Diagnosis {
     case .timedOut:
       return finding(
         "no response from \(address)",
-        "check that \(isOne ? "its machine runs" : "their machines run"), and that no firewall blocks the way")
+        "check that \(it) runs, that its machine still has this address, and that no firewall blocks the way")
     case .noRoute:
-      return finding("this machine has no route to \(address)", "check its network", "ip route")
+      return finding(
+        "this machine has no route to \(address)", "check its network, and whether the address has changed", "ip route")
     case .unknownHost:
       return finding(
         "the host name in \(address) is unknown", "check DNS on this machine, or let \(it) publish another address",
@@ -220,7 +223,9 @@ extension Diagnosis {
 
   static func relayedProcesses(_ facts: DomainFacts) -> [Finding] {
     facts.processes.compactMap { process in
-      guard case .relayed(let relay)? = process.examination?.connectionRoute else { return nil }
+      guard case .relayed(let relay)? = process.examination?.connectionRoute,
+        !facts.staleAddresses.contains(where: { $0.process == process.name })
+      else { return nil }
       let address = process.addresses.first ?? "its address"
       return Finding(
         .info, [process.name],

@@ -78,8 +78,13 @@ package struct Diagnosis: Sendable {
     _ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]
   ) -> [(page: String, [Finding])] {
     [
+      (
+        "homes.md#when-an-address-changes",
+        facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
+      ),
       ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
       ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
+      ("upgrades.md#format-levels", facts.outdatedProcesses.map(\.finding)),
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("operating.md#renew-certificates", self.certificates(facts)),

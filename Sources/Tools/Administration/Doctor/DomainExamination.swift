@@ -10,6 +10,9 @@ internal import Trust
 package struct DomainExamination: Sendable {
   /// The timeout of a query, unless the user has set a shorter one.
   package static let queryTimeoutMax = Duration.seconds(3)
+  /// A second attempt to reach a process has this long, which is enough for round trips of two seconds.
+  private static let slowLinkTimeoutMax: Duration = .seconds(8)
+  private static let secondAttemptDelay: Duration = .seconds(1)
   /// The time limit for finding processes by searching directories: a domain can have any number of directories.
   private static let searchTimeout = Duration.seconds(5)
   private static let directoryCountMax = 2_000
@@ -19,9 +22,11 @@ package struct DomainExamination: Sendable {
   /// The directory at which the search for processes begins.
   let start: RemotePath
   let queryTimeout: Duration
+  private let slowLinkTimeout: Duration
 
   package init(client: Client, start: RemotePath) {
     self.queryTimeout = min(client.timeout ?? Self.queryTimeoutMax, Self.queryTimeoutMax)
+    self.slowLinkTimeout = min(client.timeout ?? Self.slowLinkTimeoutMax, Self.slowLinkTimeoutMax)
     (self.client, self.start) = (client, start)
     self.client.timeout = self.queryTimeout
   }
@@ -76,12 +81,17 @@ package struct DomainExamination: Sendable {
       facts.processes = await self.examine(targets).sorted { $0.name < $1.name }
     }
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
+    let reached: DomainFacts = facts
+    async let stale: [StaleAddress] = StaleAddress.find(in: reached, self.client, within: self.queryTimeout)
+    async let outdated: [OutdatedProcess] = OutdatedProcess.find(
+      in: reached, self.client.profile, within: self.queryTimeout)
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
     async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
     async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
+    (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
@@ -120,7 +130,7 @@ package struct DomainExamination: Sendable {
     await withTaskGroup(of: DomainFacts.Process.self) { tasks in
       for place in targets.prefix(Self.processCountMax) {
         tasks.addTask {
-          let answer = await self.client.examineProcess(place.path, at: place.addresses, within: self.queryTimeout)
+          let answer = await self.answer(of: place)
           return DomainFacts.Process(
             path: (try? answer.get())?.process ?? place.path, addresses: place.addresses, services: place.services,
             answer: answer)
@@ -128,6 +138,22 @@ package struct DomainExamination: Sendable {
       }
       return await tasks.reduce(into: []) { $0.append($1) }
     }
+  }
+
+  /// A slow direct connection may finish while the first attempt goes on to a relay.
+  private func answer(of target: QueryTarget) async -> Swift.Result<ProcessExamination, ConnectionFault> {
+    async let slow: ProcessExamination? = self.examineOverSlowLink(target)
+    let first: Swift.Result<ProcessExamination, ConnectionFault> = await self.client.examineProcess(
+      target.path, at: target.addresses, within: self.queryTimeout)
+    guard case .failure(.timedOut) = first, let second = await slow else { return first }
+    return .success(second)
+  }
+
+  private func examineOverSlowLink(_ target: QueryTarget) async -> ProcessExamination? {
+    guard self.slowLinkTimeout > self.queryTimeout, (try? await Task.sleep(for: Self.secondAttemptDelay)) != nil,
+      let found = try? await self.client.examineProcess(nil, at: target.addresses, within: self.slowLinkTimeout).get()
+    else { return nil }
+    return target.path == nil || Self.haveEqualBytes(target.path, found.process) ? found : nil
   }
 
   private static func contains(_ processes: [DomainFacts.Process], _ target: QueryTarget) -> Bool {
@@ -150,7 +176,8 @@ package struct DomainExamination: Sendable {
         let isGone = process.examination == nil && process.path != nil && directories.contains(process.directory)
         return isGone ? nil : process
       }
-      guard process.examination != nil || place.addresses.allSatisfy(process.addresses.contains) else { return nil }
+      let isDialled: Bool = process.examination?.connectionRoute == .dialled
+      guard isDialled || place.addresses.allSatisfy(process.addresses.contains) else { return nil }
       var process = process
       (process.services, process.addresses) = (place.services, place.addresses)
       return process

@@ -83,6 +83,8 @@ package struct DomainFacts: Sendable {
   package var dnsProblem: String?
   /// Whether callers without a credential may enter `/`.
   package var isOpenToAnonymous: Bool = false
+  package var staleAddresses: [StaleAddress] = []
+  package var outdatedProcesses: [OutdatedProcess] = []
 
   package init(now: Timestamp, release: String, processes: [Process]) {
     self.now = now
