@@ -44,6 +44,8 @@ struct DistanceTests {
       try await withClient(profile, configuration: self.configuration) { try await $0.stat("/") }
     }
     withExtendedLifetime(ports) { #expect(error?.reason == .peerUnreachable) }
+    let probe = DistanceProbe(timeout: .seconds(3_600)) { _ in false }
+    #expect(try await probe.nearest(of: [profile.startingPoints[1]], insteadOf: profile.startingPoints[0]) == nil)
   }
 
   @Test("The cause of a failed dial survives the pool and the broker")

@@ -36,7 +36,9 @@ struct DistanceProbe: Sendable {
         try await Task.sleep(for: self.timeout)
         return usual
       }
-      for try await case let winner? in group { return winner == usual ? nil : winner }
+      // Do not wait for the timeout after all addresses have refused.
+      let outcomeCount: Int = 1 + min(others.count, Self.addressCountMax)
+      for try await case let winner? in group.prefix(outcomeCount) { return winner == usual ? nil : winner }
       return nil
     }
   }
