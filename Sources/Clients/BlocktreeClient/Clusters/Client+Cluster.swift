@@ -283,10 +283,12 @@ extension Client {
         metadata: ["path": "\(directory)"])
     }
     let cluster = ClusterCaller(place, [], self.core.shared)
+    let known: [Profile.StartingPoint] = self.core.clusters.flatMap(\.endpoints)
     for process in found.processes {
       guard let path = try? TreePath(parsing: process.path) else { continue }
-      cluster.learn(
-        KnownProcess(path: path, addresses: process.addresses.compactMap { try? NetworkAddress(parsing: $0) }))
+      for point in Profile.StartingPoint.all(of: path, published: process.addresses, known: known) {
+        cluster.learn(KnownProcess(path: path, addresses: [point.address]))
+      }
     }
     return (cluster, place)
   }
