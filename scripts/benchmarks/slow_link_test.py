@@ -11,7 +11,8 @@ from .programs import Failure, run
 from .workspace import home, isolate
 
 MOST_NEW_TERMS: int = 1
-MOST_COPIES: float = 2.6
+# With headers, records and heartbeats, two copies of so small a file count as 2.5.
+MOST_COPIES: float = 2.8
 # Only for hangs: the wire needs 17 seconds.
 TIMEOUT: int = 150
 

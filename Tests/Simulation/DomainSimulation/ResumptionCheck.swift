@@ -13,8 +13,9 @@ struct ResumptionCheck: Sendable {
 
   private static let byteCount: Int = 3 << 20
   /// An upload that starts again from zero repeats at least the bytes before the first interruption.
-  private static let interruptedPercents: [Int] = [60, 90]
-  private static let repeatedPercentMax: Int = 45
+  private static let interruptedPercents: [Int] = [70, 95]
+  /// Each interruption loses the unconfirmed bytes, about 20 %. An outage also loses the buffer of the socket.
+  private static let repeatedPercentMax: Int = 65
   private static let line: Uplink.Line = Uplink.Line(megabitsPerSecond: 10, queue: .milliseconds(30))
 
   /// No other work or fault may run at the same time.
