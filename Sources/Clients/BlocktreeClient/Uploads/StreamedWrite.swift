@@ -84,8 +84,22 @@ struct StreamedWrite: Sendable {
     header.path = attempt.path
     let cluster: ClusterCaller = attempt.cluster
     guard self.needsOperationID else { return try await self.send(header, to: cluster, &attempt.clusterCallState) }
+    do {
+      return try await self.sendWithOperationID(header, to: cluster, &attempt.clusterCallState)
+    } catch let error as BlocktreeError where error.isUnknownCall && !attempt.clusterCallState.mayHaveTakenEffect {
+      guard self.sender.isBuffered, self.sender.canRetry, self.sender.canStartAgain else { throw error }
+      // The leader has no filesystem service. Other members accept a write only if it has no operation id.
+      _ = try await self.client.connectToWriter(at: header.path)
+      return try await self.send(header, to: cluster, &attempt.clusterCallState)
+    }
+  }
+
+  private func sendWithOperationID(
+    _ header: Blocktree_V1_WriteHeader, to cluster: ClusterCaller, _ state: inout ClusterCallState
+  ) async throws -> FileInfo {
+    var header: Blocktree_V1_WriteHeader = header
     self.sender.noteNewOperationID()
-    return try await cluster.withOperationID(timeout: self.client.timeout, &attempt.clusterCallState, for: .transfer) {
+    return try await cluster.withOperationID(timeout: self.client.timeout, &state, for: .transfer) {
       id, state, wasRepeated in
       if let id { header.operation = id }
       do { return try await self.send(header, to: cluster, &state) } catch let error as BlocktreeError {
@@ -111,6 +125,7 @@ struct StreamedWrite: Sendable {
           try await sender.call(header, $0, $1)
         }
       } catch let error as BlocktreeError where sender.canRetry {
+        state.resumesTransfer = true
         if sender.takeProgress(), error.isTransient { continue }
         guard error.reason == .uploadGone, sender.canStartAgain, restartCount < Self.restartsMax else { throw error }
         restartCount += 1
