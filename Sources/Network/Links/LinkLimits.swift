@@ -30,7 +30,7 @@ package struct LinkLimits: Hashable, Sendable {
   /// The maximum number of these tunnels for one principal.
   package var tunnelCountOfPrincipalMax = 32
   /// How long a tunnel waits for its two ends.
-  package var tunnelSetupTimeout = Duration.seconds(20)
+  package var tunnelSetupTimeout = Duration.seconds(10)
 
   // MARK: Kept connections
 
