@@ -10,8 +10,8 @@ internal import Trust
 package struct DomainExamination: Sendable {
   /// The timeout of a query, unless the user has set a shorter one.
   package static let queryTimeoutMax = Duration.seconds(3)
-  /// A second attempt to reach a process has this long, which is enough for round trips of two seconds.
-  private static let slowLinkTimeoutMax: Duration = .seconds(8)
+  /// A second attempt to reach a process has this long, which is enough for round trips of 1.5 seconds.
+  package static let slowLinkTimeoutMax: Duration = .seconds(8)
   private static let secondAttemptDelay: Duration = .seconds(1)
   /// The time limit for finding processes by searching directories: a domain can have any number of directories.
   private static let searchTimeout = Duration.seconds(5)

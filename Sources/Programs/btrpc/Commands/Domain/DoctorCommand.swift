@@ -40,7 +40,7 @@ struct DoctorCommand: AsyncParsableCommand {
     guard let start = self.path ?? RemotePath(argument: "/") else { return }
     var configuration = self.options.clientConfiguration
     let limit = min(
-      configuration.timeout ?? DomainExamination.queryTimeoutMax, DomainExamination.queryTimeoutMax)
+      configuration.timeout ?? DomainExamination.slowLinkTimeoutMax, DomainExamination.slowLinkTimeoutMax)
     (configuration.timeout, configuration.reconnectionPatience) = (limit, .zero)
     let result = try await withClient(profile, configuration: configuration) { client in
       await DomainExamination(client: client, start: start).run(profileDirectory: self.options.profileDirectory)
