@@ -140,8 +140,22 @@ def retried_write_does_not_undo_a_later_one(scene: Scene, client: Driver) -> Non
     scene.put(scene.file, FORMER)
     check(b"new", "write", text="new")
     check(content, "upload", file=source)
-    source, content = scene.source(20 * KIB)
-    check(content, "stream", file=source)
+
+
+@scenario()
+def retried_stream_does_not_undo_a_later_write(scene: Scene, client: Driver) -> None:
+    source, content = scene.source(10 * KIB)
+    client.do("stream", scene.file + "-first", file=source)
+    # A client may need answers before it reads the source.
+    stream = client.start("stream", scene.file, file=source, at=KIB, then="continue")
+    stream.events("paused")
+    scene.domain.proxy.lose_answers()
+    stream.resume()
+    eventually("the file is stored", lambda: scene.content(scene.file) == content)
+    scene.put(scene.file, b"later")
+    scene.domain.proxy.cut()
+    stream.succeeds()
+    expect_equal(scene.content(scene.file), b"later")
 
 
 @scenario()
