@@ -441,7 +441,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   }
 
   /// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner.
-  /// Absent from earlier releases.
+  /// It stays for ten minutes after the answering member has handed over for that reason. Absent from earlier releases.
   public var nearerMember: Blocktree_V1_ClusterNearerMember {
     get {_storage._nearerMember ?? Blocktree_V1_ClusterNearerMember()}
     set {_uniqueStorage()._nearerMember = newValue}

@@ -42,9 +42,13 @@ struct LeaderPlacement: Sendable {
   private var lastReviewAt: Instant = .zero
   private var heldUntil: Instant = .zero
   private var abstainsUntil: Instant = .zero
+  private var lastHandover: TransferCause?
 
   /// Whether this member should offer to lead.
   func mayOffer(at now: Instant) -> Bool { now >= self.abstainsUntil }
+
+  /// Whether this member has recently handed over because it was far away.
+  func hasMovedAway(at now: Instant) -> Bool { self.lastHandover == .distance && !self.mayOffer(at: now) }
 
   /// The round trip in which a member reaches a majority; nil if it has made no offer.
   func offer(of member: MemberID) -> UInt64? { self.offers[member]?.roundTrip }
@@ -61,6 +65,7 @@ struct LeaderPlacement: Sendable {
 
   /// Keeps leadership from returning soon to this member, which would then hand it over again.
   mutating func recordHandover(_ cause: TransferCause, at now: Instant) {
+    self.lastHandover = cause
     switch cause {
     case .manual: self.heldUntil = .zero
     case .distance: self.abstainsUntil = now.advanced(by: 10 * Self.moveDelay)
@@ -101,6 +106,8 @@ struct LeaderPlacement: Sendable {
     guard now >= self.heldUntil, let successor = self.nearest(for: Self.moveDelay, at: now) else { return nil }
     // A transfer blocks writes. If it fails, wait as long again.
     self.offers = [:]
+    self.nearerMember = NearerMember(
+      member: successor.key, roundTrip: successor.value.roundTrip, leaderRoundTrip: own, isLeaderHeld: false)
     return successor.key
   }
 

@@ -13,8 +13,10 @@ extension Replica {
     self.links.roundTripsToMajority(of: self.membership, from: self.id, at: self.now)
   }
 
-  /// Nil unless this member leads from a bad place.
-  package var nearerMember: NearerMember? { self.role == .leader ? self.placement.nearerMember : nil }
+  /// Nil unless this member leads from a bad place, or has recently handed over for that reason.
+  package var nearerMember: NearerMember? {
+    self.role == .leader || self.placement.hasMovedAway(at: self.now) ? self.placement.nearerMember : nil
+  }
 
   /// The longest election timeout on the link from this leader to a member.
   func electionTimeoutMax(for member: MemberID) -> UInt64 {

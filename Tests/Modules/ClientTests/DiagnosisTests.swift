@@ -99,6 +99,23 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("A distant leader is a problem, unless it was chosen or has handed over")
+  func distantLeader() {
+    func diagnosis(reporter: Int, isHeld: Bool = false) -> Diagnosis {
+      let nearer = Blocktree_V1_ClusterNearerMember.with {
+        ($0.member, $0.roundTripUs, $0.leaderRoundTripUs, $0.isLeaderHeld) = (3, 4_000, 82_000, isHeld)
+      }
+      return Self.diagnosis(Self.members { if $0 == reporter { $1.nearerMember = nearer } })
+    }
+    let times = "82 ms, and that of /node3 4 ms"
+    let far = "the leader /node1 is far from the other members: its round trip to a majority takes \(times)"
+    self.expect(diagnosis(reporter: 1), [(.warning, far)])
+    self.expect(diagnosis(reporter: 1, isHeld: true), [(.info, far)])
+    self.expect(
+      diagnosis(reporter: 2),
+      [(.info, "/node2 has handed over leadership: its round trip to a majority took \(times)")])
+  }
+
   @Test("A stale address or an earlier release replaces the report that the process does not answer")
   func explainedSilence() {
     let moved = Self.diagnosis([Self.silent(1, .timedOut)]) {

@@ -363,7 +363,7 @@ type ClusterServiceGetStatusResponse struct {
 	// releases, which may have a capability without announcing it.
 	Capabilities uint32 `protobuf:"varint,26,opt,name=capabilities,proto3" json:"capabilities,omitempty"`
 	// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner.
-	// Absent from earlier releases.
+	// It stays for ten minutes after the answering member has handed over for that reason. Absent from earlier releases.
 	NearerMember *ClusterNearerMember `protobuf:"bytes,27,opt,name=nearer_member,json=nearerMember,proto3" json:"nearer_member,omitempty"`
 }
 

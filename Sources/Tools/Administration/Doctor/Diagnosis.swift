@@ -95,7 +95,7 @@ package struct Diagnosis: Sendable {
       ("backups.md#when-something-is-wrong", self.backups(facts)),
       ("reads.md", self.wrongClocks(facts)),
       ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
-      ("clusters.md#the-place-of-the-leader", clusters.compactMap(Finding.init(distantLeaderOf:))),
+      ("clusters.md#the-place-of-the-leader", facts.processes.compactMap(Finding.init(distantLeader:))),
       ("operating.md#what-is-wrong", self.tasks(facts)),
       ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),
       ("clusters.md#add-a-process", self.awaitingMembership(facts)),
