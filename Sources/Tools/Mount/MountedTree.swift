@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 package import FUSE
 private import Glibc
-internal import Pacing
+package import Pacing
 package import Trust
 internal import Synchronization
 
@@ -92,23 +92,25 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let state: Mutex<State>
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
+  let writePacer: Pacer
   /// Progress of the requests that are not answered yet.
-  let writePacer: Pacer = Pacer()
   private let progress = Mutex<[UInt64: AwaitedTransferProgress]>([:])
   private let log: @Sendable (String) -> Void
 
   /// - Parameters:
   ///   - backgroundWork: finishes work that programs do not wait for.
   ///   - kernelCache: the kernel's cache, if it may keep the data that the tree's leases cover.
+  ///   - writePacer: measures the link to the domain.
   ///   - tellKernel: notifies the kernel of changes that it did not make, and returns when it has processed them.
   ///   - note: called with each error that a person may have to look into, with the path of the file.
   package init(
     _ tree: Tree, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
-    kernelCache: (any KernelCache)? = nil,
+    kernelCache: (any KernelCache)? = nil, writePacer: Pacer = Pacer(),
     tellKernel: @escaping @Sendable (FUSENotification) async -> Void, note: @escaping @Sendable (String) -> Void
   ) {
     self.tree = tree
     self.options = options
+    self.writePacer = writePacer
     self.backgroundWork = backgroundWork
     self.pendingWriteByteCount = MemoryUsage(max: options.cacheSize.pendingWriteByteCountMax)
     self.kernelLeases = tree.leases.flatMap { leases in kernelCache.map { KernelLeases(leases, $0) } }

@@ -3,6 +3,7 @@
 import BlocktreeClient
 import Foundation
 import Mount
+import Pacing
 import Synchronization
 import TestSupport
 import Testing
@@ -959,7 +960,7 @@ struct Mounted: Sendable {
       root: root, folder: Array("/mnt".utf8), ownership: ownership, isReadOnly: isReadOnly, cacheTime: cacheTime,
       cacheSize: cacheSize)
     (options.storesLocalOwners, options.closesBeforeStoring) = (keepsUsers, storesLater)
-    self.filesystem = MountedTree(self.tree, options, backgroundWork) { [told] notification in
+    self.filesystem = MountedTree(self.tree, options, backgroundWork, writePacer: .local()) { [told] notification in
       told.notifications.withLock { $0.append(notification) }
     } note: { line in
       noted.lines.withLock { $0.append(line) }

@@ -61,7 +61,7 @@ struct WriteQueueTests {
   private func run(_ process: Process, _ body: (WriteQueue) async throws -> Void) async throws {
     let backgroundWork = BackgroundWork()
     let held = MemoryUsage(max: .max)
-    let queue = WriteQueue(backgroundWork, held, Pacer()) { try await process.write($0, $1, $2) }
+    let queue = WriteQueue(backgroundWork, held, .local()) { try await process.write($0, $1, $2) }
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { await backgroundWork.run() }
       let result: Result<Void, any Error>
