@@ -54,7 +54,8 @@ struct LargeWriteTests {
   func firstPiece(hasQuota: Bool) async throws {
     try await DelegatedSite.with(services: [.sector]) { site in
       let data: [UInt8] = Self.bytes(1 << 20)
-      var former: Upload = try await Self.begin("/site/file", site.rootFilesystem)
+      try await site.rootFilesystem.makeDirectory("/site/d")
+      var former: Upload = try await Self.begin("/site/d/file", site.rootFilesystem)
       try await former.append(data)
       let file: FileID = try await former.finish(modified: nil).fileID
       if hasQuota {
@@ -64,12 +65,12 @@ struct LargeWriteTests {
       }
       site.siteGate.roundTrips.withLock { $0 = RoundTrips() }
       let filesystem: Filesystem = try await site.anotherRootFilesystem()
-      var upload: Upload = try await Self.begin("/site/file", filesystem)
+      var upload: Upload = try await Self.begin("/site/d/file", filesystem)
       try await upload.append(Array(data.prefix(129 << 10)))
       #expect(upload.stored?.content.part.size == (hasQuota ? nil : 64 << 10))
       try await upload.append(Array(data.dropFirst(129 << 10)))
       #expect(try await upload.finish(modified: nil).fileID != file)
-      #expect(try await filesystem.get("/site/file") == data)
+      #expect(try await filesystem.get("/site/d/file") == data)
     }
   }
 

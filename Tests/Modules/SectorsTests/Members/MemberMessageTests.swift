@@ -300,9 +300,9 @@ struct MemberQueueTests {
   @Test("A full queue of bulk messages drops the newest")
   func bulkCount() {
     var queue = MemberQueue(.bulk)
-    for number in 0..<70 { queue.add(Self.append(number, byteCount: 10)) }
+    for number in 0..<262 { queue.add(Self.append(number, byteCount: 10)) }
     #expect(queue.totalDroppedCount == 6)
-    #expect(queue.dequeueBatch().map(\.message) == (0..<64).map { Self.append($0, byteCount: 10).message })
+    #expect(queue.dequeueBatch().map(\.message) == (0..<256).map { Self.append($0, byteCount: 10).message })
   }
 
   @Test("A queue of bulk messages drops the newest beyond its byte limit, but one always fits")
