@@ -29,7 +29,7 @@ enum Interruption {
       // A second signal ends the program at once.
       signal(number, SIG_DFL)
       Task {
-        try? await Task.sleep(for: .seconds(4))
+        try? await Task.sleep(for: .seconds(11))
         self.end(by: number)
       }
       _ = await group.nextResult()

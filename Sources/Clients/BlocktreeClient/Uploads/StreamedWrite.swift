@@ -15,7 +15,8 @@ struct StreamedWrite: Sendable {
 
   /// How often an upload starts again because its pieces are gone, or its source has changed.
   private static let restartsMax: Int = 8
-  private static let cancellationTimeout: Duration = .seconds(3)
+  /// On a thin link, the call waits behind the data that is still in transit.
+  private static let cancellationTimeout: Duration = .seconds(10)
 
   private let client: Client
   private var header: Blocktree_V1_WriteHeader

@@ -26,8 +26,8 @@ CHANNEL_OPTIONS = [
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 10_000),
     # Unlike the keepalive timeout, these also expire while data arrives. On a slow link, answers queue behind the data.
-    ("grpc.http2.ping_timeout_ms", 600_000),
-    ("grpc.http2.settings_timeout", 600_000),
+    ("grpc.http2.ping_timeout_ms", 90_000),
+    ("grpc.http2.settings_timeout", 90_000),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.max_receive_message_length", 8 << 20),
 ]
