@@ -38,6 +38,17 @@ struct DetectedAddressTests {
     #expect(detected.following(self.network(after), allowsIPv6: true).host == expected)
   }
 
+  @Test(
+    "A gap does not leave the process at a lesser address",
+    arguments: [
+      ("eth0=2001:db8:1::2", "eth0=fd00::2", "2001:db8:2::2"), ("eth0=10.0.0.2", "wlan0=10.8.0.2", "10.0.0.2"),
+    ])
+  func gap(before: String, during: String, returning: String) {
+    let detected = DetectedAddress(connectedFrom: nil, in: self.network(before), allowsIPv6: true)
+      .following(self.network(during), allowsIPv6: true)
+    #expect(detected.following(self.network("\(during) eth0=\(returning)"), allowsIPv6: true).host == returning)
+  }
+
   @Test("Setup listens for the IP version that it publishes")
   func versions() throws {
     let both = self.network("wlan0=10.0.0.3 eth0=fd00::2 eth0=10.0.0.2")

@@ -2,27 +2,34 @@
 
 /// An address that was found on the machine, not chosen by a person. Decides which address replaces it.
 struct DetectedAddress: Codable, Hashable, Sendable {
+  private enum Kind {
+    case ipv4, localIPv6, globalIPv6
+
+    init(of host: String) { self = !host.contains(":") ? .ipv4 : host.hasPrefix("f") ? .localIPv6 : .globalIPv6 }
+  }
+
   /// The value of `advertise` that asks for detection.
   static let setting: [String] = ["auto"]
 
   /// Nil until the machine has had an address.
   var host: String?
+  /// The interface of the first address. Another one only stands in while this one has no address.
   var interface: String?
   /// False on a VPN or a second network, whose machines may be unable to reach other interfaces.
   var followsDefaultRoute: Bool = true
 
-  /// Returns this address while the machine has it. Otherwise returns one of the same IP version: from the same
-  /// interface, or else from the default route. Without such an address, this one stays.
+  /// Returns an address of the same kind: from the first interface, or else from the default route. Prefers the
+  /// present address, which also stays if there is no other.
   ///
   /// - Parameter allowsIPv6: whether the process listens for IPv6, too.
   func following(_ network: MachineNetwork, allowsIPv6: Bool) -> DetectedAddress {
     let former: String? = self.host.flatMap { allowsIPv6 || !$0.contains(":") ? $0 : nil }
-    // Other machines may lack the other version, and after a boot either version can appear first.
+    // Other machines may be unable to reach another kind, and after a boot any kind can appear first.
     let usable: [MachineNetwork.Address] = network.addresses.filter {
-      $0.isLasting && (allowsIPv6 || !$0.isIPv6) && $0.isIPv6 == (former?.contains(":") ?? $0.isIPv6)
+      $0.isLasting && (allowsIPv6 || !$0.isIPv6) && Kind(of: $0.host) == Kind(of: former ?? $0.host)
     }
     func rank(_ address: MachineNetwork.Address) -> (Int, UInt32, Int) {
-      // The longest common beginning keeps a global address global, and a local one local.
+      // The longest common beginning keeps an address in its subnet.
       let common: Int = zip(address.host, former ?? "").prefix { $0 == $1 }.count
       return (address.isIPv6 ? 1 : 0, address.defaultRouteMetric ?? .max, -common)
     }
@@ -30,10 +37,10 @@ struct DetectedAddress: Codable, Hashable, Sendable {
       usable.filter(isCandidate).min { rank($0) < rank($1) }
     }
     let next: MachineNetwork.Address? =
-      best { $0.host == former } ?? best { $0.interface == self.interface }
-      ?? best { self.followsDefaultRoute && $0.defaultRouteMetric != nil }
+      best { $0.host == former && $0.interface == self.interface } ?? best { $0.interface == self.interface }
+      ?? best { $0.host == former } ?? best { self.followsDefaultRoute && $0.defaultRouteMetric != nil }
     return DetectedAddress(
-      host: next?.host ?? former, interface: next?.interface ?? self.interface,
+      host: next?.host ?? former, interface: self.interface ?? next?.interface,
       followsDefaultRoute: self.followsDefaultRoute)
   }
 }

@@ -30,7 +30,9 @@ struct RemoteCallPolicy: CallPolicy {
   func dialLimit(
     for endpoint: ClusterEndpoints.Endpoint, in registry: ClusterEndpoints, remaining: Duration?, isAfterTimeout: Bool
   ) -> (duration: Duration?, marksUnresponsive: Bool) {
-    let atOnlyAddress = isAfterTimeout ? ClusterEndpoints.unresponsiveDialTimeout : Self.dialTimeout + .nanoseconds(self.cluster.link.replyAllowance)
+    let atOnlyAddress =
+      isAfterTimeout
+      ? ClusterEndpoints.unresponsiveDialTimeout : Self.dialTimeout + .nanoseconds(self.cluster.link.replyAllowance)
     let patience = registry.dialTimeout(for: endpoint) ?? atOnlyAddress
     return (min(patience, max(remaining ?? patience, .zero)), true)
   }
