@@ -108,8 +108,14 @@ struct ClusterRecoveryTests {
       try await cluster.withClient { _ = try await $0.write([1], to: "/file") }
       // This client has the other one's profile, which names the recovery, and only the gateway's address.
       let owner = try cluster.profile(Profile(contentsOf: cluster.profileDirectory), startingFrom: [gateway])
-      let bytes = try await withClient(owner) { try await $0.readAll("/file").bytes }
-      #expect(bytes == [1])
+      // After an outage of a second, a gateway does not call its cluster for three seconds.
+      try await eventually("the gateway calls its cluster again") {
+        do {
+          let bytes = try await withClient(owner) { try await $0.readAll("/file").bytes }
+          #expect(bytes == [1])
+          return true
+        } catch let error as BlocktreeError where error.reason == .parentUnreachable { return false }
+      }
     }
   }
 

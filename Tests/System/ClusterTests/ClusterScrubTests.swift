@@ -21,7 +21,8 @@ struct ClusterScrubTests {
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let member = Int.random(in: 0..<3, using: &random)
-      let count = try cluster.damageBlocks(of: member, blocks.rawValue, one: 3, &random)
+      // There are so few tree nodes that a random third can be none.
+      let count = try cluster.damageBlocks(of: member, blocks.rawValue, one: blocks == .nodes ? 1 : 3, &random)
       #expect(count > 0)
       let pass = try await cluster.scrub(member)
       // Some of the damaged blocks are free: a scrub does not look at these.
