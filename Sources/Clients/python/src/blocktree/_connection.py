@@ -46,6 +46,8 @@ class Connection:
     def __init__(self, channel: grpc.Channel) -> None:
         #: False after the process has refused Upload as unknown.
         self.can_resume: bool = True
+        #: Whether a stream has ended because the answer to a ping was late.
+        self.has_late_ping: bool = False
         self._channel: grpc.Channel = channel
         self._methods: dict[str, Any] = {}
         self._running: set[object] = set()
@@ -167,6 +169,7 @@ class Stream:
         try:
             return next(self._call, None)
         except grpc.RpcError as cause:
+            self._connection.has_late_ping |= "ping timeout" in str(cause)
             raise from_call(cause) from None
 
     def first(self, timeout: float) -> Any:

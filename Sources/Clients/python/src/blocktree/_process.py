@@ -13,7 +13,7 @@ from ._connection import Connection, closed
 from ._errors import Error, make_error, not_connected, was_not_sent
 from ._fork import GUARD
 from ._paths import parent
-from ._profile import Profile
+from ._profile import PING_TIMEOUT_MS, PING_TIMEOUT_OPTION, Profile
 
 # A connection carries 256 calls, or 32 of an anonymous caller. The rest is for threads that choose it at the same time.
 CALL_COUNT_MAX, ANONYMOUS_CALL_COUNT_MAX = 200, 24
@@ -24,6 +24,7 @@ LONG_HEAD_START: float = 5.0
 # Seconds between two checks of running dials.
 POLL_MIN: float = 0.001
 POLL_MAX: float = 0.02
+PING_TIMEOUT_MS_MAX: int = 240_000
 
 
 class Process:
@@ -36,6 +37,7 @@ class Process:
         self._connections: list[Connection] = []
         self._dropped: weakref.WeakSet[Connection] = weakref.WeakSet()
         self._is_closed = False
+        self._ping_timeout_ms: int = PING_TIMEOUT_MS
 
     @property
     def connection(self) -> Connection:
@@ -46,8 +48,10 @@ class Process:
                 raise closed()
             if self._connections and self._connections[0].is_inherited:
                 self._connections = []
-            for connection in self._connections:
-                if connection.call_count < limit:
+            for connection in list(self._connections):
+                if connection.has_late_ping:
+                    self.drop(connection)
+                elif connection.call_count < limit:
                     return connection
             if GUARD.is_grpc_broken:
                 message = "gRPC cannot work after this fork; unset GRPC_ENABLE_FORK_SUPPORT"
@@ -55,7 +59,8 @@ class Process:
             if len(self._connections) == CONNECTION_COUNT_MAX:
                 message = f"{limit * CONNECTION_COUNT_MAX} calls are running; close some files or watches"
                 raise make_error(message, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT_REACHED")
-            self._connections.append(Connection(self._profile.channel(self.path, self.address)))
+            options: tuple[tuple[str, int]] = ((PING_TIMEOUT_OPTION, self._ping_timeout_ms),)
+            self._connections.append(Connection(self._profile.channel(self.path, self.address, options=options)))
             return self._connections[-1]
 
     def dial(self) -> bool:
@@ -71,6 +76,9 @@ class Process:
             if connection in self._connections:
                 self._connections.remove(connection)
                 self._dropped.add(connection)
+                # A stopped process fails the next dial anyway. On a thin link, the ping needs more time.
+                if connection.has_late_ping:
+                    self._ping_timeout_ms = min(4 * self._ping_timeout_ms, PING_TIMEOUT_MS_MAX)
 
     def close(self) -> None:
         with GUARD.lock:

@@ -17,6 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from ._errors import make_error
 
+PING_TIMEOUT_OPTION: str = "grpc.http2.ping_timeout_ms"
+PING_TIMEOUT_MS: int = 15_000
 CHANNEL_OPTIONS = [
     # Channels with equal arguments would share a connection, and gRPC's pause after its failure.
     ("grpc.use_local_subchannel_pool", 1),
@@ -26,8 +28,8 @@ CHANNEL_OPTIONS = [
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 10_000),
     # Unlike the keepalive timeout, these also expire while data arrives. On a slow link, answers queue behind the data.
-    ("grpc.http2.ping_timeout_ms", 90_000),
-    ("grpc.http2.settings_timeout", 90_000),
+    (PING_TIMEOUT_OPTION, PING_TIMEOUT_MS),
+    ("grpc.http2.settings_timeout", 600_000),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.max_receive_message_length", 8 << 20),
 ]
@@ -167,7 +169,8 @@ class Profile:
         # Like btrpc, ignore https_proxy and http_proxy, which are meant for the web.
         wants_proxy = bool(os.environ.get("grpc_proxy")) or "grpc.http_proxy" in dict(options)
         proxy = ("grpc.enable_http_proxy", int(wants_proxy))
-        return grpc.secure_channel(address, credentials, [target, *CHANNEL_OPTIONS, *options, proxy])
+        defaults: list[tuple[str, int]] = [option for option in CHANNEL_OPTIONS if option[0] not in dict(options)]
+        return grpc.secure_channel(address, credentials, [target, *defaults, *options, proxy])
 
     def _error(self, message: str, reason: str = "PROFILE") -> Exception:
         return make_error(message, grpc.StatusCode.FAILED_PRECONDITION, reason)
