@@ -152,7 +152,8 @@ class Cluster:
         pause = PAUSE_MIN
         first_end = time.monotonic() + FIRST_PATIENCE
         may_be_done = False
-        refusal_count = 0
+        # The processes that have refused the credential. Their other addresses may lead nowhere.
+        refusing: set[str] = set()
         error: Error | None = None
         while True:
             waiting = [process for process in self._processes if process not in asked]
@@ -165,14 +166,14 @@ class Cluster:
                     error = make_error(f"no process of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
                     error._is_unreachable = True
                     raise error
-                if refusal_count == len(asked):
+                if refusing == {process.path for process in asked}:
                     raise self._outcome(self._refusal(), may_be_done)
                 if pause > patience.left or (time.monotonic() > first_end and not self._has_served):
                     raise self._outcome(error, may_be_done)
                 time.sleep(pause * random.uniform(0.5, 1))
                 pause = min(pause * 2, ELECTION_PAUSE_MAX if error.reason == "NOT_LEADER" else PAUSE_MAX)
                 asked.clear()
-                refusal_count = 0
+                refusing.clear()
                 continue
             candidates = [process for process in waiting if process.path == first] or waiting
             # A process that was asked may recover, so a silent one must not delay the next round.
@@ -192,7 +193,7 @@ class Cluster:
                 answer = send(connection, patience.end - begin)
             except (grpc.RpcError, Error) as failure:
                 if patience.has_progressed:
-                    asked, pause, refusal_count = set(), PAUSE_MIN, 0
+                    asked, pause, refusing = set(), PAUSE_MIN, set()
                 patience.failed(begin)
                 error = failure if isinstance(failure, Error) else from_call(failure)
             else:
@@ -225,7 +226,8 @@ class Cluster:
                         self._profile.check_credential()
                     except Error as failure:
                         raise self._outcome(failure, may_be_done or not was_not_sent(error)) from None
-                    refusal_count += is_refusal(error)
+                    if is_refusal(error):
+                        refusing.add(process.path)
                 if not was_not_sent(error) and error.reason not in UNDONE and not error._is_undone:
                     may_be_done = True
                     if not is_repeatable:
