@@ -249,7 +249,7 @@ class ScriptedProcess(FilesystemServiceServicer):
             dns = None
             processes = {"/process": [f"127.0.0.1:{port}"]}
 
-            def channel(self, path, address):
+            def channel(self, path, address, options):
                 return grpc.insecure_channel(address)
 
         router = Router(Profile(), "/process")

@@ -84,7 +84,7 @@ def test_scripted_upload(request, monkeypatch, script, size, can_seek, calls):
     server.start()
     request.addfinalizer(lambda: server.stop(None).wait())
     profile = SimpleNamespace(is_anonymous=False, dns=None, processes={}, check_credential=lambda: None)
-    profile.channel = lambda *_: grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
+    profile.channel = lambda *_, options: grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
     source = file if can_seek else SimpleNamespace(read=file.read)
     with blocktree.Domain(profile, process="/process", address=address, timeout=300) as domain:
         if calls == "free":
