@@ -112,9 +112,15 @@ final class UploadSender: Sendable {
     }
     self.window.rewind(to: start.tokenPosition)
     let (wasAccepted, hasChanged): (Flag, Flag) = (Flag(), Flag())
+    let (firstAnswer, answered): (AsyncStream<Void>, AsyncStream<Void>.Continuation) = AsyncStream.makeStream()
     do {
       let info: FileInfo = try await connection.filesystem.upload(options: options) { stream in
         try await stream.write(.with { ($0.header, $0.resumeToken) = (header, start.token) })
+        // After an interruption, the call may reach several members that refuse it. Send them no data.
+        if isResumed {
+          for await _ in firstAnswer {}
+          guard wasAccepted.isSet else { return }
+        }
         try await self.readSource(from: start.tokenPosition) { part in
           if !self.isBuffered { try await self.window.append(part) }
           try await stream.write(.with { ($0.data, $0.zeros) = (part.data, part.trailingZeros) })
@@ -124,9 +130,11 @@ final class UploadSender: Sendable {
         self.shared.withLock { $0.hasSentAll = true }
         try await stream.write(.with { $0.totalByteCount = self.window.end })
       } onResponse: { response in
+        defer { answered.finish() }
         var info: FileInfo?
         for try await message in response.messages {
           wasAccepted.set()
+          answered.finish()
           if message.hasInfo { info = try FileInfo(message.info) } else { try self.note(message) }
         }
         guard let info else { throw BlocktreeError.malformedAnswer("info") }
