@@ -16,6 +16,12 @@ import Transport
     ReleasePrograms.former != nil
   })
 struct UpgradeTests {
+  private static let needsReleaseBeforeLevel3 = ConditionTrait.enabled("Only releases before 1.1 lack format level 3") {
+    guard let former = ReleasePrograms.former else { return false }
+    let version = try await Program.run(former.program("btnode"), ["--version"]).output
+    return version.split { !$0.isNumber }.compactMap { Int($0) }.lexicographicallyPrecedes([1, 1])
+  }
+
   /// Restarts a member with the programs of a release.
   private static func exchange(_ member: Int, of cluster: DaemonCluster, by release: ReleasePrograms) async throws {
     try await cluster.stop(member)
@@ -157,7 +163,9 @@ struct UpgradeTests {
     }
   }
 
-  @Test("the format level waits for all processes, and the former release refuses a store with the new one")
+  @Test(
+    "the format level waits for all processes, and the former release refuses a store with the new one",
+    Self.needsReleaseBeforeLevel3)
   func formatLevel() async throws {
     let former = try #require(ReleasePrograms.former)
     try await DaemonCluster.with(3, release: former) { cluster in
@@ -185,7 +193,9 @@ struct UpgradeTests {
     }
   }
 
-  @Test("shares and devices wait for gateways and sites of the former release, which are refused afterwards")
+  @Test(
+    "shares and devices wait for gateways and sites of the former release, which are refused afterwards",
+    Self.needsReleaseBeforeLevel3)
   func sharing() async throws {
     let former = try #require(ReleasePrograms.former)
     let scratch = try Scratch()
