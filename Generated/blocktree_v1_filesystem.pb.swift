@@ -99,9 +99,9 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
   /// mode with INVALID_REQUEST about "write_mode".
   case copy // = 5
 
-  /// Like REPLACE, but only if the file is still the one in `replaced`. Otherwise nothing is written, and the error is
-  /// FILE_CHANGED. If several clients have read the same version and write at the same time, one of them succeeds.
-  /// Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
+  /// Like REPLACE, but only if the file still matches `replaced` and `replaced_token`; set one or both. Otherwise
+  /// nothing is written, and the error is FILE_CHANGED. If several clients have read the same version and write at the
+  /// same time, one of them succeeds. Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
   case replaceUnchanged // = 6
 
   /// Extends an open file to at least `offset` bytes, in one atomic step. Added bytes read as zeros. Does not change a
@@ -563,7 +563,8 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._size = newValue}
   }
 
-  /// Grows by one with each change of the content, the attributes or the names.
+  /// Grows by one with each change of the content, the attributes or the names. Ids and versions can repeat after a
+  /// restore or recovery: see `content_token`.
   public var version: UInt64 {
     get {_storage._version}
     set {_uniqueStorage()._version = newValue}
@@ -739,6 +740,13 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   public var hasSharePermission: Bool {_storage._sharePermission != nil}
   /// Clears the value of `sharePermission`. Subsequent reads from it will return its default value.
   public mutating func clearSharePermission() {_uniqueStorage()._sharePermission = nil}
+
+  /// Stands for this content of this file forever, also after a restore or recovery. Each write changes it; attributes,
+  /// renames and new keys do not. Opaque: at most 64 ASCII letters and digits. Empty from earlier releases.
+  public var contentToken: String {
+    get {_storage._contentToken}
+    set {_uniqueStorage()._contentToken = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1084,8 +1092,8 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
   /// Its type.
   public var type: Blocktree_V1_FileType = .unspecified
 
-  /// Its description, if the request asked for it and the caller may have it. Absent if the file's cluster cannot be
-  /// reached.
+  /// Its description, for `with_info`. An entry without one still exists: see `is_damaged` and `is_withheld`. If neither
+  /// is set, the file could not be read, usually because its cluster cannot be reached. Stat returns the error.
   public var info: Blocktree_V1_FileInfo {
     get {_info ?? Blocktree_V1_FileInfo()}
     set {_info = newValue}
@@ -1107,6 +1115,9 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
   public var hasTrash: Bool {self._trash != nil}
   /// Clears the value of `trash`. Subsequent reads from it will return its default value.
   public mutating func clearTrash() {self._trash = nil}
+
+  /// Whether the description is missing because the caller may not have it. Earlier releases do not set this field.
+  public var isWithheld: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1793,6 +1804,14 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public var endsExplicitly: Bool {
     get {_storage._endsExplicitly}
     set {_uniqueStorage()._endsExplicitly = newValue}
+  }
+
+  /// Only for REPLACE_UNCHANGED: the `FileInfo.content_token` that the file must have. Earlier releases refuse a token
+  /// alone with INVALID_REQUEST about "replaced". To let them check the id and version instead, also set `replaced`,
+  /// which must have a `file_id` then.
+  public var replacedToken: String {
+    get {_storage._replacedToken}
+    set {_uniqueStorage()._replacedToken = newValue}
   }
 
   /// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
@@ -2636,6 +2655,11 @@ public nonisolated struct Blocktree_V1_RemovedFile: Sendable {
   /// The version from FileInfo, plus one for each other name of the file that the caller has removed since. Neither the
   /// content nor the attributes must have changed otherwise. 0 for a name whose file is missing.
   public var version: UInt64 = 0
+
+  /// The `FileInfo.content_token` that the file must have. Without `file_id` and `version`, changed attributes are
+  /// accepted, and earlier releases refuse the request with INVALID_REQUEST about "expected". With them, earlier
+  /// releases check only those.
+  public var contentToken: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4523,7 +4547,7 @@ nonisolated extension Blocktree_V1_LeaseRecallKind: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -4553,6 +4577,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _holeBytes: UInt64 = 0
     var _share: Blocktree_V1_Share? = nil
     var _sharePermission: UInt32? = nil
+    var _contentToken: String = String()
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4590,6 +4615,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _holeBytes = source._holeBytes
       _share = source._share
       _sharePermission = source._sharePermission
+      _contentToken = source._contentToken
     }
   }
 
@@ -4635,6 +4661,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         case 25: try { try decoder.decodeSingularUInt64Field(value: &_storage._holeBytes) }()
         case 26: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
         case 27: try { try decoder.decodeSingularUInt32Field(value: &_storage._sharePermission) }()
+        case 28: try { try decoder.decodeSingularStringField(value: &_storage._contentToken) }()
         default: break
         }
       }
@@ -4728,6 +4755,9 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       try { if let v = _storage._sharePermission {
         try visitor.visitSingularUInt32Field(value: v, fieldNumber: 27)
       } }()
+      if !_storage._contentToken.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._contentToken, fieldNumber: 28)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4764,6 +4794,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._holeBytes != rhs_storage._holeBytes {return false}
         if _storage._share != rhs_storage._share {return false}
         if _storage._sharePermission != rhs_storage._sharePermission {return false}
+        if _storage._contentToken != rhs_storage._contentToken {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5243,7 +5274,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".DirectoryEntry"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}file_id\0\u{1}type\0\u{1}info\0\u{3}is_damaged\0\u{1}trash\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}file_id\0\u{1}type\0\u{1}info\0\u{3}is_damaged\0\u{1}trash\0\u{3}is_withheld\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5257,6 +5288,7 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
       case 4: try { try decoder.decodeSingularMessageField(value: &self._info) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.isDamaged) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._trash) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.isWithheld) }()
       default: break
       }
     }
@@ -5285,6 +5317,9 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
     try { if let v = self._trash {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    if self.isWithheld != false {
+      try visitor.visitSingularBoolField(value: self.isWithheld, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5295,6 +5330,7 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
     if lhs._info != rhs._info {return false}
     if lhs.isDamaged != rhs.isDamaged {return false}
     if lhs._trash != rhs._trash {return false}
+    if lhs.isWithheld != rhs.isWithheld {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5946,7 +5982,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{2}\u{b}prepared\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5970,6 +6006,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _isFirstAttempt: Bool = false
     var _announcedByteCount: UInt64? = nil
     var _endsExplicitly: Bool = false
+    var _replacedToken: String = String()
     var _prepared: Blocktree_V1_PreparedFile? = nil
 
       // This property is used as the initial default value for new instances of the type.
@@ -6002,6 +6039,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _isFirstAttempt = source._isFirstAttempt
       _announcedByteCount = source._announcedByteCount
       _endsExplicitly = source._endsExplicitly
+      _replacedToken = source._replacedToken
       _prepared = source._prepared
     }
   }
@@ -6042,6 +6080,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
         case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
         case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
+        case 50: try { try decoder.decodeSingularStringField(value: &_storage._replacedToken) }()
         case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
         default: break
         }
@@ -6118,6 +6157,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       if _storage._endsExplicitly != false {
         try visitor.visitSingularBoolField(value: _storage._endsExplicitly, fieldNumber: 49)
       }
+      if !_storage._replacedToken.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._replacedToken, fieldNumber: 50)
+      }
       try { if let v = _storage._prepared {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 60)
       } }()
@@ -6151,6 +6193,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
         if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
         if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
+        if _storage._replacedToken != rhs_storage._replacedToken {return false}
         if _storage._prepared != rhs_storage._prepared {return false}
         return true
       }
@@ -7299,7 +7342,7 @@ nonisolated extension Blocktree_V1_RenameResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemovedFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}content_token\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7309,6 +7352,7 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.contentToken) }()
       default: break
       }
     }
@@ -7325,12 +7369,16 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
     if self.version != 0 {
       try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
     }
+    if !self.contentToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.contentToken, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_RemovedFile, rhs: Blocktree_V1_RemovedFile) -> Bool {
     if lhs._fileID != rhs._fileID {return false}
     if lhs.version != rhs.version {return false}
+    if lhs.contentToken != rhs.contentToken {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

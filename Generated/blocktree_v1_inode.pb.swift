@@ -345,6 +345,13 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
     set {_uniqueStorage()._plainVersion = newValue}
   }
 
+  /// With `plain_version`: the 16 bytes from which `FileInfo.content_token` was made at that version. Otherwise ignored.
+  /// Earlier releases ignore it and do not set it, so there a new key changes the token.
+  public var plainToken: Data {
+    get {_storage._plainToken}
+    set {_uniqueStorage()._plainToken = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -945,7 +952,7 @@ nonisolated extension Blocktree_V1_InodeRecord: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ContentPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}size\0\u{3}sector_size\0\u{3}content_id\0\u{3}key_epoch\0\u{1}leaves\0\u{3}integrity_root\0\u{3}tree_levels\0\u{3}inline_content\0\u{3}modified_ns\0\u{3}acting_for\0\u{3}fencing_token\0\u{3}earlier_keys\0\u{3}directory_format\0\u{1}modified\0\u{3}directory_count\0\u{3}hole_count\0\u{3}plain_version\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}size\0\u{3}sector_size\0\u{3}content_id\0\u{3}key_epoch\0\u{1}leaves\0\u{3}integrity_root\0\u{3}tree_levels\0\u{3}inline_content\0\u{3}modified_ns\0\u{3}acting_for\0\u{3}fencing_token\0\u{3}earlier_keys\0\u{3}directory_format\0\u{1}modified\0\u{3}directory_count\0\u{3}hole_count\0\u{3}plain_version\0\u{3}plain_token\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -967,6 +974,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
     var _directoryCount: UInt32? = nil
     var _holeCount: UInt64 = 0
     var _plainVersion: UInt64 = 0
+    var _plainToken: Data = Data()
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -996,6 +1004,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
       _directoryCount = source._directoryCount
       _holeCount = source._holeCount
       _plainVersion = source._plainVersion
+      _plainToken = source._plainToken
     }
   }
 
@@ -1033,6 +1042,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
         case 17: try { try decoder.decodeSingularUInt32Field(value: &_storage._directoryCount) }()
         case 18: try { try decoder.decodeSingularUInt64Field(value: &_storage._holeCount) }()
         case 19: try { try decoder.decodeSingularUInt64Field(value: &_storage._plainVersion) }()
+        case 20: try { try decoder.decodeSingularBytesField(value: &_storage._plainToken) }()
         default: break
         }
       }
@@ -1102,6 +1112,9 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
       if _storage._plainVersion != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._plainVersion, fieldNumber: 19)
       }
+      if !_storage._plainToken.isEmpty {
+        try visitor.visitSingularBytesField(value: _storage._plainToken, fieldNumber: 20)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1130,6 +1143,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
         if _storage._directoryCount != rhs_storage._directoryCount {return false}
         if _storage._holeCount != rhs_storage._holeCount {return false}
         if _storage._plainVersion != rhs_storage._plainVersion {return false}
+        if _storage._plainToken != rhs_storage._plainToken {return false}
         return true
       }
       if !storagesAreEqual {return false}

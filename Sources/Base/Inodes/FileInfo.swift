@@ -9,6 +9,7 @@ package struct FileInfo: Hashable, Sendable {
   /// Bytes in the file; for a directory, the bytes of its sectors.
   package var size: UInt64
   package var version: Version
+  package var contentToken: ContentToken
   package var linkCount: UInt32
   package var rules: AccessRules
   /// For a shared folder: its people.
@@ -49,6 +50,7 @@ package struct FileInfo: Hashable, Sendable {
     self.type = attributes.type
     self.size = record.size
     self.version = record.version
+    self.contentToken = record.contentToken
     self.linkCount = record.nameCount
     self.rules = attributes.rules
     self.share = attributes.share
@@ -73,6 +75,7 @@ package struct FileInfo: Hashable, Sendable {
     self.type = .file
     self.size = content.size
     self.version = 1
+    self.contentToken = ContentToken(content)
     self.linkCount = 0
     self.rules = rules
     (self.modified, self.accessed) = (content.modified, content.modified)
@@ -97,7 +100,7 @@ package struct FileInfo: Hashable, Sendable {
   /// Approximate bytes in a message.
   package var messageByteCount: Int {
     let readcapsByteCount = self.readcapHolders.reduce(0) { $0 + 8 + $1.bytes.count }
-    let baseByteCount: Int = 144 + (self.share?.messageByteCount ?? 0)
+    let baseByteCount: Int = 180 + (self.share?.messageByteCount ?? 0)
     return self.rules.entries.reduce(
       baseByteCount + self.rules.owner.bytes.count + self.rules.group.bytes.count + readcapsByteCount
     ) { sum, entry in

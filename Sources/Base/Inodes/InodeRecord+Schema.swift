@@ -139,6 +139,7 @@ extension ContentPart: RecordPart {
     // Members of earlier releases accept any number here, so a wrong one must not make the record unreadable.
     self.knownHoleSectorCount = min(message.holeCount, sectorCount)
     if message.plainVersion > 0 { self.plainVersion = min(Version(message.plainVersion), self.version) }
+    if self.plainVersion != self.version { self.plainToken = ContentToken(bytes: message.plainToken) }
   }
 
   package func encoded() throws(RecordError) -> [UInt8] {
@@ -172,6 +173,7 @@ extension ContentPart: RecordPart {
     if let count = self.directoryCount { message.directoryCount = count }
     message.holeCount = self.knownHoleSectorCount
     if self.plainVersion != self.version { message.plainVersion = self.plainVersion.rawValue }
+    if let token = self.plainToken, self.plainVersion != self.version { message.plainToken = Data(token.bytes) }
     return try message.encodedBody(field: "content")
   }
 }
@@ -445,6 +447,7 @@ extension FileInfo {
       if let count = self.directoryCount { $0.directoryCount = count }
       if let trash = self.trash { $0.trash = trash.message }
       $0.holeBytes = self.holeBytes
+      $0.contentToken = self.contentToken.description
     }
   }
 }

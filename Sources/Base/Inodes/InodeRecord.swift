@@ -14,10 +14,12 @@ package enum FileType: UInt8, Hashable, Sendable {
 /// The part of a record that the writer signs: size, keys and the digest of the whole content.
 package struct ContentPart: Hashable, Sendable {
   package var fileID: FileID
-  /// The version of the record that committed this content. Setting it also sets ``plainVersion``.
-  package var version: Version { didSet { self.plainVersion = self.version } }
+  /// The version of the record that committed this content. Setting it declares the plain bytes changed.
+  package var version: Version { didSet { (self.plainVersion, self.plainToken) = (self.version, nil) } }
   /// The version that last changed the plain bytes. Lower than ``version`` if they were only sealed again since.
   package var plainVersion: Version
+  /// The token at ``plainVersion``, if the bytes were sealed again since.
+  package var plainToken: ContentToken?
   /// Bytes in the file, at most `TreeShape.fileByteCountMax`.
   package var size: UInt64
   /// Bytes in a sector: a power of two from 4,096 to 65,536.
@@ -61,6 +63,11 @@ package struct ContentPart: Hashable, Sendable {
     self.stableContentID = contentID
     self.keyEpoch = keyEpoch
     self.modified = Int128(modified)
+  }
+
+  /// Declares that the plain bytes equal those of `former`, so that conditions still hold. Set ``version`` first.
+  package mutating func markAsResealed(from former: ContentPart) {
+    (self.plainVersion, self.plainToken) = (former.plainVersion, ContentToken(former))
   }
 
   /// Sectors of the file, including holes; 0 for inline content.

@@ -140,7 +140,7 @@ struct FileReadStream {
     try await connection.filesystem.read(request, options: options) { response in
       var (pieces, byteCount): ([Data], UInt64) = ([], 0)
       for try await message in response.messages {
-        if message.hasInfo, message.info.fileID != info.fileID || message.info.version != info.version {
+        if message.hasInfo, try !FileInfo(message.info).isSameVersion(as: FileInfo(info)) {
           throw BlocktreeError.changedDuringRead(request.path)
         }
         byteCount += UInt64(message.data.count)

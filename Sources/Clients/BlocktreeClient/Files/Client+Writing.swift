@@ -99,11 +99,14 @@ extension Client {
     to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil, expectedByteCount: UInt64?,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
+    guard former.contentToken != "" else { throw BlocktreeError.invalid("The token is empty.", field: "content_token") }
     do {
       return try await self.writeParts(
         to: path, .replace, mode: 0o644, modified: modified, byteCount: expectedByteCount,
         apply: former.apply, UploadSource(once: body))
-    } catch let error as BlocktreeError where CopyWriteMode.isUnsupported(error) {
+    } catch let error as BlocktreeError {
+      let refusesToken: Bool = former.id == nil && error.metadata["field"] == "replaced"
+      guard refusesToken || CopyWriteMode.isUnsupported(error) else { throw error }
       throw BlocktreeError(
         code: .unimplemented,
         message: "The process is of an earlier release, and cannot tell whether the file has changed.")

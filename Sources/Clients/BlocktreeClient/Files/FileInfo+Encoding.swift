@@ -20,6 +20,7 @@ extension FileInfo {
       $0.type = Blocktree_V1_FileType(rawValue: self.type.rawValue) ?? .unspecified
       $0.size = self.size
       $0.version = self.version
+      $0.contentToken = self.contentToken ?? ""
       $0.linkCount = self.linkCount
       $0.mode = UInt32(self.mode.rawValue)
       $0.owner = self.owner

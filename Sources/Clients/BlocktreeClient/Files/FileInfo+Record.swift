@@ -21,6 +21,7 @@ extension FileInfo {
     self.share = info.share.map { FolderShare($0.message) }
     self.directoryCount = info.directoryCount
     self.holeByteCount = info.holeBytes
+    self.contentToken = info.contentToken.description
   }
 }
 

@@ -83,6 +83,18 @@ extension FileInfo {
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
     self.holeByteCount = min(message.holeBytes, message.storedBytes)
     self.sharePermission = message.hasSharePermission ? UInt8(message.sharePermission & 7) : nil
+    // Programs put tokens into headers and commands.
+    let token: String.UTF8View = message.contentToken.utf8
+    guard token.count <= ContentToken.textByteCountMax, token.allSatisfy(Self.isLetterOrDigit) else {
+      throw .malformedAnswer("content_token")
+    }
+    self.contentToken = token.isEmpty ? nil : message.contentToken
+  }
+
+  private static func isLetterOrDigit(_ byte: UInt8) -> Bool {
+    let lowercase: UInt8 = byte | 0x20
+    return byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
+      || lowercase >= UInt8(ascii: "a") && lowercase <= UInt8(ascii: "z")
   }
 }
 
@@ -93,6 +105,7 @@ extension DirectoryEntry {
       name: message.name, id: FileID(message.fileID), type: FileType(message.type),
       info: message.hasInfo ? FileInfo(message.info) : nil, isDamaged: message.isDamaged,
       trash: message.hasTrash ? TrashItem(message.trash) : nil)
+    self.isWithheld = message.isWithheld
   }
 
   /// Requires a valid file name, because programs may append it to a local path.
@@ -138,6 +151,8 @@ extension WriteMode {
 extension ReplacedFile {
   func apply(to header: inout Blocktree_V1_WriteHeader) {
     header.writeMode = .replaceUnchanged
+    header.replacedToken = self.contentToken ?? ""
+    if self.id == nil, self.contentToken != nil { return }
     header.replaced = .with {
       if let id { $0.fileID = id.message }
       $0.version = self.version

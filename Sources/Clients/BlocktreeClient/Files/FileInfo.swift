@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Identifies a file of the domain permanently, independent of its paths. Neither number is ever reused.
+/// Identifies a file of the domain independent of its paths. Only a restore or recovery can reuse an id.
 public struct FileID: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// The sector cluster that stores the file. The root cluster's is 1.
   public let generation: UInt64
@@ -100,8 +100,11 @@ public struct FileInfo: Hashable, Sendable {
   public var type: FileType
   /// Size in bytes; for a directory, the size of its entries.
   public var size: UInt64
-  /// Increases by one with each change of the content, the attributes or the names.
+  /// Increases by one with each change of the content, the attributes or the names. Can repeat after a restore.
   public var version: UInt64
+  /// An opaque text that stands for this content of this file forever, also after a restore or recovery. Each write
+  /// changes it; attributes and renames do not. Nil if the process is of an earlier release.
+  public var contentToken: String?
   /// Number of names (hard links).
   public var linkCount: UInt32
   public var mode: FileMode
@@ -173,6 +176,26 @@ public struct FileInfo: Hashable, Sendable {
     self.unix = unix
     self.trash = trash
   }
+
+  /// Whether both describe the same version of the same file, even if the domain was restored in between.
+  public func isSameVersion(as other: FileInfo) -> Bool {
+    guard self.id == other.id, self.version == other.version else { return false }
+    if let token = self.contentToken, let otherToken = other.contentToken { return token == otherToken }
+    // A process sets this time from its own clock, in nanoseconds.
+    return self.changed == other.changed
+  }
+}
+
+/// The description of a listed file, or the reason why it is missing. The file exists in each case.
+public enum ListedInfo: Hashable, Sendable {
+  case known(FileInfo)
+  /// The caller may not see the description.
+  case withheld
+  /// The file is damaged. `stat` reports the details.
+  case damaged
+  /// The file could not be read, usually because its cluster cannot be reached; `stat` reports the cause. Also for
+  /// descriptions that were not requested, or that a process of an earlier release has withheld.
+  case unavailable
 }
 
 /// A name in a directory.
@@ -181,12 +204,19 @@ public struct DirectoryEntry: Hashable, Sendable {
   public var id: FileID
   public var type: FileType
   /// The description, if it was requested and the caller may see it. Also nil if the file is damaged, or if the
-  /// processes that store it cannot be reached.
+  /// processes that store it cannot be reached. ``listedInfo`` tells these cases apart.
   public var info: FileInfo?
   /// Whether the description is missing because the file is damaged. `stat` reports the details.
   public var isDamaged: Bool
   /// Details of an item in the trash; nil for all other entries.
   public var trash: TrashItem?
+  package var isWithheld: Bool = false
+
+  /// The description, or the reason why it is missing.
+  public var listedInfo: ListedInfo {
+    if let info { return .known(info) }
+    return self.isDamaged ? .damaged : self.isWithheld ? .withheld : .unavailable
+  }
 
   public init(
     name: String, id: FileID, type: FileType, info: FileInfo? = nil, isDamaged: Bool = false, trash: TrashItem? = nil
@@ -246,19 +276,28 @@ public enum WriteMode: Hashable, Sendable {
 
 /// The version of a file that a write expects to replace.
 public struct ReplacedFile: Hashable, Sendable {
-  /// The expected file; nil for any existing file.
+  /// The expected file; nil for any existing file, or if only the token decides.
   public let id: FileID?
   /// The expected ``FileInfo/version``. The content must not have changed since; attributes may have.
   public let version: UInt64
+  /// The expected ``FileInfo/contentToken``.
+  public let contentToken: String?
 
   public static let any = ReplacedFile(id: nil, version: 0)
 
-  /// Expects the file to be as it was when this description was read.
-  public init(_ info: FileInfo) { self.init(id: info.id, version: info.version) }
+  /// Expects the file to be as it was when this description was read. A process of an earlier release checks only the
+  /// id and the version.
+  public init(_ info: FileInfo) { self.init(id: info.id, version: info.version, contentToken: info.contentToken) }
 
+  /// Expects the content that a token stands for. A process of an earlier release refuses the write.
+  public init(contentToken: String) { self.init(id: nil, version: 0, contentToken: contentToken) }
+
+  /// Expects an id and a version. After a restore or recovery, they can stand for other content.
   public init(_ id: FileID, version: UInt64) { self.init(id: id, version: version) }
 
-  private init(id: FileID?, version: UInt64) { (self.id, self.version) = (id, version) }
+  private init(id: FileID?, version: UInt64, contentToken: String? = nil) {
+    (self.id, self.version, self.contentToken) = (id, version, contentToken)
+  }
 }
 
 /// The type of file that a removal expects.

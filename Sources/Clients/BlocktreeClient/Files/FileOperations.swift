@@ -359,9 +359,12 @@ extension FileOperations {
   /// - Parameters:
   ///   - version: ``FileInfo/version``, plus one for each other name of the file that was removed since. 0 for a name
   ///     whose file is missing.
+  ///   - token: ``FileInfo/contentToken``, if the file has one.
   ///   - toTrash: whether to move the file to the trash, as ``discard(_:_:withContents:)`` does.
   /// - Throws: with the reason ``BlocktreeError/Reason/fileChanged``. Nothing was removed.
-  package func remove(_ path: String, ifStill file: FileID, version: UInt64, toTrash: Bool = false) async throws {
+  package func remove(
+    _ path: String, ifStill file: FileID, version: UInt64, token: String? = nil, toTrash: Bool = false
+  ) async throws {
     let inDomain = try self.treePath(path)
     do {
       _ = try await self.perform(
@@ -370,6 +373,7 @@ extension FileOperations {
           $0.kind = .unchanged
           $0.expected.fileID = file.message
           $0.expected.version = version
+          $0.expected.contentToken = token ?? ""
           $0.toTrash = toTrash
         })
     } catch let error as BlocktreeError where error.reason == .invalidRequest && error.metadata["field"] == "kind" {

@@ -604,6 +604,7 @@ struct DrainPass: Sendable {
     copy.fileID = source.fileID
     copy.version = source.version
     copy.plainVersion = source.plainVersion
+    copy.plainToken = source.plainToken
     copy.actingFor = source.actingFor
     // The count of a source can be too low, for example after a truncation. That of a copy is exact.
     copy.knownHoleSectorCount = source.knownHoleSectorCount

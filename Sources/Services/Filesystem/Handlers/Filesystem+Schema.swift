@@ -175,6 +175,7 @@ extension ListedEntry {
       $0.type = self.type.message
       if let info = self.info { $0.info = info.message }
       $0.isDamaged = self.isDamaged
+      $0.isWithheld = self.isWithheld
       if let trash = self.trash { $0.trash = trash.message }
     }
   }

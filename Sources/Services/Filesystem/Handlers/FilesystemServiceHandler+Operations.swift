@@ -199,6 +199,7 @@ extension FilesystemServiceHandler {
   func remove(
     _ request: Blocktree_V1_RemoveRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Blocktree_V1_RemoveResponse {
+    guard request.kind == .unchanged || request.expected.contentToken.isEmpty else { throw .invalid(field: "expected") }
     let kind: ExpectedFileType
     switch request.kind {
     case .unspecified, .file: kind = .file

@@ -9,6 +9,8 @@ private import Sectors
 package struct ExpectedFile: Hashable, Sendable {
   /// The file's id and version; nil to accept any existing file.
   private let requiredFileVersion: FileVersion?
+  /// The text of its content token; nil to accept any.
+  private var requiredToken: String?
 
   private struct FileVersion: Hashable {
     var fileID: FileID
@@ -23,12 +25,27 @@ package struct ExpectedFile: Hashable, Sendable {
     self.init(known: FileVersion(fileID: fileID, version: version))
   }
 
+  /// Also requires a content token, unless `token` is empty.
+  package func requiring(token: String) throws(FilesystemError) -> ExpectedFile {
+    guard token.utf8.count <= ContentToken.textByteCountMax else {
+      throw .tooLarge("content_token", limit: ContentToken.textByteCountMax, found: token.utf8.count)
+    }
+    var expected: ExpectedFile = self
+    expected.requiredToken = token.isEmpty ? nil : token
+    return expected
+  }
+
   /// Throws `fileChanged` unless this is the expected file, and the parts that matter are unchanged.
   ///
   /// - Parameters:
-  ///   - version: the version of the file's record.
-  ///   - lastChange: the version that last changed a part that matters. Other parts may have changed since.
-  func requireUnchanged(_ file: FileID, at version: Version, lastChange: Version) throws(FilesystemError) {
+  ///   - stored: the file's committed record, if it has one.
+  ///   - lastChange: the version that last changed a part that matters, perhaps in the edit that is being made. Other
+  ///     parts may have changed since.
+  func requireUnchanged(_ file: FileID, stored: InodeRecord?, lastChange: Version) throws(FilesystemError) {
+    let version: Version = stored?.version ?? .absent
+    if let requiredToken {
+      guard stored?.contentToken.description == requiredToken, lastChange <= version else { throw .fileChanged }
+    }
     guard let requiredFileVersion else { return }
     guard file == requiredFileVersion.fileID, lastChange <= requiredFileVersion.version,
       requiredFileVersion.version <= version
@@ -40,12 +57,14 @@ extension Blocktree_V1_WriteHeader {
   /// The file that the write must replace; nil for any file or none.
   var expectedFile: ExpectedFile? {
     get throws(FilesystemError) {
-      guard self.hasReplaced == (self.writeMode == .replaceUnchanged) else { throw .invalid(field: "replaced") }
-      guard self.hasReplaced else { return nil }
-      guard self.replaced.hasFileID else { return .any }
-      do { return ExpectedFile(try FileID(self.replaced.fileID), at: Version(self.replaced.version)) } catch {
-        throw .invalid(field: "replaced")
-      }
+      let hasCondition: Bool = self.hasReplaced || !self.replacedToken.isEmpty
+      guard hasCondition == (self.writeMode == .replaceUnchanged) else { throw .invalid(field: "replaced") }
+      guard hasCondition else { return nil }
+      guard self.hasReplaced else { return try ExpectedFile.any.requiring(token: self.replacedToken) }
+      // With a token, `replaced` needs an id. Otherwise an earlier release would accept any file.
+      if !self.replaced.hasFileID, self.replacedToken.isEmpty { return .any }
+      guard let file = try? FileID(self.replaced.fileID) else { throw .invalid(field: "replaced") }
+      return try ExpectedFile(file, at: Version(self.replaced.version)).requiring(token: self.replacedToken)
     }
   }
 }
@@ -54,9 +73,12 @@ extension Blocktree_V1_RemoveRequest {
   /// The file that a removal of the kind `unchanged` expects.
   var expectedFile: ExpectedFile {
     get throws(FilesystemError) {
-      do { return ExpectedFile(try FileID(self.expected.fileID), at: Version(self.expected.version)) } catch {
-        throw .invalid(field: "expected")
+      let token: String = self.expected.contentToken
+      if !token.isEmpty, !self.expected.hasFileID, self.expected.version == 0 {
+        return try ExpectedFile.any.requiring(token: token)
       }
+      guard let file = try? FileID(self.expected.fileID) else { throw .invalid(field: "expected") }
+      return try ExpectedFile(file, at: Version(self.expected.version)).requiring(token: token)
     }
   }
 }

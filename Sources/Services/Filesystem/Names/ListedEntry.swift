@@ -13,6 +13,8 @@ package struct ListedEntry: Hashable, Sendable {
   package var info: FileInfo?
   /// Whether a description was requested, but the record is damaged or missing.
   package var isDamaged = false
+  /// Whether a description was requested, but the caller may not see it.
+  package var isWithheld: Bool = false
   /// Information about an item in the trash; nil for other entries.
   package var trash: TrashItem?
 

@@ -78,7 +78,8 @@ package struct Listings: Sendable {
         switch description {
         case .info(let info):
           if isShown || access.reveals(info, to: caller) { listed.info = info.seen(by: caller, access) }
-        case .damaged: listed.isDamaged = isShown
+          listed.isWithheld = listed.info == nil
+        case .damaged: (listed.isDamaged, listed.isWithheld) = (isShown, !isShown)
         case .unreachable: break
         }
       }

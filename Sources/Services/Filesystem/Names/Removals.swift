@@ -133,7 +133,7 @@ extension Edit {
     // An earlier request in this edit may have changed the file.
     let draft = self.drafts[entry.fileID] ?? stored.map { RecordDraft($0) }
     try expected.requireUnchanged(
-      entry.fileID, at: stored?.version ?? .absent,
+      entry.fileID, stored: stored,
       lastChange: max(draft?.currentContent?.plainVersion ?? .absent, draft?.currentAttributes?.version ?? .absent))
   }
 

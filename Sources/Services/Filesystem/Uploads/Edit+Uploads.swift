@@ -63,8 +63,7 @@ extension Edit {
       }
       let oldRules = oldAttributes.rules
       // A file that this edit has just changed has a newer version than the caller can have read.
-      try upload.replaced?.requireUnchanged(
-        present.fileID, at: old.old?.version ?? .absent, lastChange: oldContent.plainVersion)
+      try upload.replaced?.requireUnchanged(present.fileID, stored: old.old, lastChange: oldContent.plainVersion)
       // Another file may have taken the name since the path was resolved.
       if isLink || !upload.access.permits(.write, by: oldAttributes, for: self.caller) {
         guard isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }

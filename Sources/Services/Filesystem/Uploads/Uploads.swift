@@ -114,7 +114,7 @@ package struct Uploads: Sendable {
     }
     if let replaced, try await !self.wasAlreadyPerformed(request, in: parent) {
       try replaced.requireUnchanged(
-        found.state.fileID, at: known.record.version, lastChange: known.record.content.part.plainVersion)
+        found.state.fileID, stored: known.record, lastChange: known.record.content.part.plainVersion)
     }
     return true
   }

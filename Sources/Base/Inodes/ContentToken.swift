@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trust
+
+/// Stands for one content of one file forever.
+///
+/// Ids and versions repeat after a restore or recovery. So the token is a digest of the sealed content, which depends
+/// neither on a counter nor on a clock, and reveals nothing about the plain bytes.
+package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
+  /// The most bytes of a token's text, in any release.
+  package static let textByteCountMax: Int = 64
+  private static let byteCount: Int = 16
+
+  let bytes: [UInt8]
+
+  init?(bytes: some Collection<UInt8>) {
+    guard bytes.count == Self.byteCount else { return nil }
+    self.bytes = Array(bytes)
+  }
+
+  /// - Parameter credential: the bytes of a credential file, which are not in its content part.
+  init(_ content: ContentPart, credential: [UInt8] = []) {
+    if let kept = content.plainToken, credential.isEmpty {
+      self = kept
+      return
+    }
+    var input: [UInt8] = []
+    input.reserveCapacity(256)
+    let file: FileID = content.fileID
+    for number in [file.generation.rawValue, file.inode.rawValue, content.plainVersion.rawValue, content.size] {
+      withUnsafeBytes(of: number.bigEndian) { input.append(contentsOf: $0) }
+    }
+    input += content.stableContentID
+    input += content.integrityRoot.bytes
+    for leaf in content.recordLeaves { input += leaf.digest.bytes }
+    input += content.inlineContent
+    input += credential
+    self.bytes = Array(Digest32(sha256: input).bytes.prefix(Self.byteCount))
+  }
+
+  /// The text that clients get: hexadecimal digits.
+  package var description: String {
+    func digit(_ value: UInt8) -> UInt8 { value + (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10) }
+    return String(unsafeUninitializedCapacity: 2 * Self.byteCount) { text in
+      for (index, byte) in self.bytes.enumerated() {
+        (text[2 * index], text[2 * index + 1]) = (digit(byte >> 4), digit(byte & 15))
+      }
+      return 2 * Self.byteCount
+    }
+  }
+}
+
+extension InodeRecord {
+  package var contentToken: ContentToken { ContentToken(self.content.part, credential: self.credential) }
+}
