@@ -70,6 +70,28 @@ struct MeetingTests {
     }
   }
 
+  @Test("A write of one message leaves the confirmation of its reads to its commit, and can run again")
+  func writeOfOneMessage() async throws {
+    try await InProcessDomain.with { domain in
+      try await domain.withGroup { group in
+        let wasDeferred = Mutex(false)
+        let filesystem = try await FilesystemParts(
+          sectors: group, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool
+        ) {
+          if let reads = ReadConfirmation.currentDeferred, !wasDeferred.withLock({ exchange(&$0, with: true) }) {
+            reads.markStale()
+          }
+          return presentTime()
+        }.core
+        let sender = RequestSender(process: .init(filesystem), session: [])
+        try await sender.stream(["header { path: '/f' write_mode: WRITE_MODE_CREATE } data: 'a' total_byte_count: 1"])
+        #expect(wasDeferred.withLock { $0 })
+        #expect(try await filesystem.get("/f") == [97])
+        await sender.process.end()
+      }
+    }
+  }
+
   @Test("A call that loses the leader after its commit does not report that nothing was done")
   func leaderLostAfterCommit() async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in

@@ -323,17 +323,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     var info: FileInfo
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
-      var upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
-      do {
-        try await upload.receive(first.data, zeros: first.zeros)
-        while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
-        // An aborted stream must not create a truncated file.
-        try Task.checkCancellation()
-        info = try await upload.finish(header, messages.checksum, isForLeader: isForLeader)
-      } catch {
-        await upload.abandon()
-        throw error
-      }
+      info = try await self.parts.uploads.write(&messages, asked, isForLeader: isForLeader)
     case .atOffset, .append:
       let former = try header.precedingOperation
       if header.hasOperation {

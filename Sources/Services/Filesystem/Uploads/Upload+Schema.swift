@@ -2,8 +2,34 @@
 
 internal import BlocktreeSchema
 internal import Inodes
+internal import Sectors
 
 extension Uploads {
+  /// Stores the whole file of a `Write` call.
+  func write(_ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool) async throws -> FileInfo {
+    guard messages.hasEndMessage, let member = self.core.member else {
+      return try await self.receive(&messages, request, isForLeader: isForLeader)
+    }
+    _ = try await messages.next()
+    // A single message can be handled again. So its commit can confirm its reads, which saves a round trip for each.
+    return try await member.confirmingReads { try await self.receive(&messages, request, isForLeader: isForLeader) }
+  }
+
+  private func receive(_ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool) async throws
+    -> FileInfo
+  {
+    let first: Blocktree_V1_WriteRequest = messages.first
+    var upload: Upload = try await self.beginUpload(first.header, request, isForLeader: isForLeader)
+    do {
+      try await upload.receive(first.data, zeros: first.zeros)
+      while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
+      return try await upload.finish(first.header, messages.checksum, isForLeader: isForLeader)
+    } catch {
+      await upload.abandon()
+      throw error
+    }
+  }
+
   /// Begins the upload of a stream.
   ///
   /// - Parameter isForLeader: whether the caller follows `NOT_LEADER`.

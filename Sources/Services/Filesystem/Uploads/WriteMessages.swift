@@ -10,6 +10,8 @@ struct WriteMessages {
   let first: Blocktree_V1_WriteRequest
   /// Covers the messages so far, if the write has an operation id.
   var checksum: ContentChecksum { self.validator.checksum }
+  /// Whether the last message has arrived. The stream may still be open.
+  var hasEndMessage: Bool { self.validator.hasEndMessage }
   private var rest: Iterator?
   private var validator: WriteValidator
 
@@ -26,6 +28,7 @@ struct WriteMessages {
   /// The next message after the first; nil when the write is complete.
   mutating func next() async throws -> Blocktree_V1_WriteRequest? {
     guard let message = try await self.rest?.next(isolation: #isolation) else {
+      self.rest = nil
       // An aborted stream can end without an error.
       try Task.checkCancellation()
       try self.requireComplete()
