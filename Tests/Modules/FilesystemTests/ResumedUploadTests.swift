@@ -124,6 +124,21 @@ struct ResumedUploadTests {
     }
   }
 
+  @Test("After its directory was renamed, only a completed upload succeeds", arguments: [false, true])
+  func renamed(wasCompleted: Bool) async throws {
+    try await Self.with { one, other in
+      let report = try await Call(one).interrupt()
+      if wasCompleted { try await Call(one, after: report).complete() }
+      try await one.filesystem.move("/d", to: "/e")
+      await #expect(throws: FilesystemError.notFound) {
+        try await Call(other, after: report, by: Self.otherDevice).complete()
+      }
+      let answer = await Call(other, after: report).reports.first { _ in true }
+      #expect(answer?.info.size == (wasCompleted ? UInt64(Self.content.count) : nil))
+      try await Self.cancel(report, one)
+    }
+  }
+
   @Test("A call that was taken over can neither commit nor delete")
   func fenced() async throws {
     try await Self.with { one, other in

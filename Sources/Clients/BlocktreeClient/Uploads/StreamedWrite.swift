@@ -17,6 +17,9 @@ struct StreamedWrite: Sendable {
   private static let restartsMax: Int = 8
   /// On a thin link, the call waits behind the data that is still in transit.
   private static let cancellationTimeout: Duration = .seconds(10)
+  private static let storedBeforeChange: BlocktreeError = BlocktreeError(
+    code: .failedPrecondition, reason: .fileChanged,
+    message: "The file was stored, but its source has changed since; copy it again.")
 
   private let client: Client
   private var header: Blocktree_V1_WriteHeader
@@ -128,6 +131,7 @@ struct StreamedWrite: Sendable {
       } catch let error as BlocktreeError where sender.canRetry {
         state.resumesTransfer = true
         if sender.takeProgress(), error.isTransient { continue }
+        if error.reason == .operationReused, restartCount > 0 { throw Self.storedBeforeChange }
         guard error.reason == .uploadGone, sender.canStartAgain, restartCount < Self.restartsMax else { throw error }
         restartCount += 1
         await self.cancel(at: cluster, header.path)

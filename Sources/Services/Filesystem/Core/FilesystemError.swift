@@ -153,7 +153,10 @@ extension FilesystemError: StatusConvertible {
     case .uploadIncomplete:
       .init(.invalidArgument, "The write did not end with the size of its data.", reason: "UPLOAD_INCOMPLETE")
     case .uploadGone:
-      .init(.failedPrecondition, "The interrupted upload cannot be continued; start it again.", reason: "UPLOAD_GONE")
+      .init(
+        .failedPrecondition,
+        "The interrupted upload cannot be continued, perhaps because another write needed its space; start it again.",
+        reason: "UPLOAD_GONE")
     case .outOfOrder:
       .init(
         .failedPrecondition, "This write must continue the last one, but another write came between.",

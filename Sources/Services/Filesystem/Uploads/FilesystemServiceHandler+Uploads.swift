@@ -69,9 +69,21 @@ extension FilesystemServiceHandler {
     }
     guard header.hasOperation else { throw FilesystemError.invalid(field: "operation") }
     guard !header.hasAttributes else { throw FilesystemError.invalid(field: "attributes") }
-    let upload: Upload = try await self.parts.uploads.beginUpload(
-      header, OperationContext(uploader.caller, header, content: nil), isForLeader: isForLeader)
-    var call: UploadCall = try await UploadCall(upload, first, by: uploader)
+    let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil)
+    var call: UploadCall
+    do throws(FilesystemError) {
+      let upload: Upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
+      call = try await UploadCall(upload, first, by: uploader)
+    } catch {
+      // The final answer may have been lost before the directory was renamed, or got another key.
+      guard [.notFound, .uploadGone].contains(error), !first.resumeToken.isEmpty,
+        let info = try await StoredUpload(
+          core: self.filesystem, claim: .init(token: first.resumeToken), uploader: uploader
+        )
+        .file(completedBy: asked)
+      else { throw error }
+      return info
+    }
     didBegin(call)
     defer { call.progress.end() }
     do {

@@ -25,6 +25,17 @@ struct StoredUpload: Sendable {
     }
   }
 
+  /// The file, if this operation has given it its name and it still exists.
+  func file(completedBy request: OperationContext) async throws(FilesystemError) -> FileInfo? {
+    guard
+      try await self.core.results.find(request.identifiedOperation, in: self.core.sectors.generation)
+        == self.claim.file,
+      let record = try await self.core.newestRecord(self.claim.file),
+      self.claim == ResumeToken.Claim(record.content.part, by: self.uploader)
+    else { return nil }
+    return self.core.info(of: record, key: nil)
+  }
+
   /// Marks the upload as idle, unless another call has taken it over.
   func leaveWaiting(markVersion: Version) async throws(FilesystemError) {
     try await self.change(markVersion: markVersion) { record async throws(FilesystemError) in
