@@ -103,6 +103,19 @@ struct ArrivingFileTests {
     }
   }
 
+  @Test(
+    "Two spellings are one file unless the directory lists both",
+    arguments: [("Notes", "notes"), ("\u{E9}", "e\u{301}"), ("σ", "ς"), ("end", "end.")])
+  func spellings(first: String, second: String) {
+    var written = WrittenSpellings()
+    written.insert("d/\(first)")
+    for names in [[first], [second], [first.uppercased()]] {
+      #expect(written.twin(of: "d/\(second)") { _ in names } == "d/\(first)")
+    }
+    #expect(written.twin(of: "d/\(second)") { _ in [first, second] } == nil)
+    #expect(written.twin(of: "D/\(second)") { _ in [second] } == nil)
+  }
+
   @Test("A command does not overwrite its own files, even if the disk treats two names as one")
   func justWritten() async throws {
     try await withDirectory { directory in

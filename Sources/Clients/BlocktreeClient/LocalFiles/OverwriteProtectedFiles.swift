@@ -8,8 +8,22 @@ internal import Synchronization
 /// Files are identified as the disk does it. If the disk treats `A` and `a`, or two encodings of an accent, as the same
 /// name, they are the same file here, too.
 package final class OverwriteProtectedFiles: Sendable {
-  /// The paths of the written files.
-  private let written = Mutex<[LocalFile.Identity: String]>([:])
+  private struct Written {
+    var paths: [LocalFile.Identity: String] = [:]
+    var spellings: WrittenSpellings = WrittenSpellings()
+
+    mutating func insert(_ path: String, _ identity: LocalFile.Identity) {
+      self.paths[identity] = path
+      self.spellings.insert(path)
+    }
+
+    /// The path under which the command has written an existing file.
+    func formerPath(of path: String, _ identity: LocalFile.Identity) throws -> String? {
+      try self.paths[identity] ?? self.spellings.twin(of: path, list: LocalFile.list)
+    }
+  }
+
+  private let written: Mutex<Written> = Mutex(Written())
 
   package init() {}
 
@@ -19,11 +33,11 @@ package final class OverwriteProtectedFiles: Sendable {
   ///   the errors of the function.
   func requireFirstWrite(_ path: String, _ write: () throws -> Void) throws {
     try self.written.withLock { written in
-      if let present = Self.identity(path), let former = written[present] {
+      if let present = Self.identity(path), let former = try written.formerPath(of: path, present) {
         throw BlocktreeError.wouldOverwriteOwnCopy(path, former)
       }
       try write()
-      if let taken = Self.identity(path) { written[taken] = path }
+      if let taken = Self.identity(path) { written.insert(path, taken) }
     }
   }
 
@@ -37,7 +51,7 @@ package final class OverwriteProtectedFiles: Sendable {
   /// Whether this command has written the file at a path.
   package func contains(_ path: String) -> Bool {
     guard let identity = Self.identity(path) else { return false }
-    return self.written.withLock { $0[identity] != nil }
+    return self.written.withLock { $0.paths[identity] != nil }
   }
 
   /// Creates a directory that only its owner may access, or accepts an existing one. One created by this command is
@@ -48,10 +62,10 @@ package final class OverwriteProtectedFiles: Sendable {
     try self.written.withLock { written in
       let isNew = try LocalFile.makeDirectory(path)
       let identity = try LocalFile.describe(path).identity
-      if !isNew, let former = written[identity], !former.utf8.elementsEqual(path.utf8) {
+      if !isNew, let former = try written.formerPath(of: path, identity), !former.utf8.elementsEqual(path.utf8) {
         throw BlocktreeError.wouldOverwriteOwnCopy(path, former)
       }
-      written[identity] = path
+      written.insert(path, identity)
       return isNew
     }
   }
