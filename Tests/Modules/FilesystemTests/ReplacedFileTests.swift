@@ -60,6 +60,7 @@ struct ReplacedFileTests {
         #expect(try await filesystem.rekey(task.record, task) == "")
         let content = try #require(try await filesystem.newestRecord(first.fileID)).content.part
         #expect(content.keyEpoch == 2 && content.earlierKeys.isEmpty && content.version > first.version)
+        #expect(try await filesystem.newestRecord(first.fileID)?.contentToken == first.contentToken)
         if isWritten {
           _ = try await filesystem.write([2], to: path("/d/f"), at: 0, filesystem.asOwner)
           await #expect(throws: FilesystemError.fileChanged) {
@@ -127,6 +128,38 @@ struct ReplacedFileTests {
         #expect(try await filesystem.get("/f") == [2])
       }
     }
+  }
+
+  @Test("A token stands for one content, even if the id and the version match", arguments: [true, false])
+  func token(isAlone: Bool) async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      func expecting(_ info: FileInfo, _ token: ContentToken) throws -> ExpectedFile {
+        try (isAlone ? .any : self.read(info)).requiring(token: token.description)
+      }
+      let first = try await filesystem.put("/f", [1])
+      let second = try await filesystem.write([2], to: path("/f"), at: 0, filesystem.asOwner)
+      let outdated = try expecting(second, first.contentToken)
+      await #expect(throws: FilesystemError.fileChanged) {
+        _ = try await self.replace(filesystem, "/f", [3], as: outdated)
+      }
+      await #expect(throws: FilesystemError.fileChanged) {
+        _ = try await filesystem.remove(path("/f"), expecting: .unchanged(outdated), filesystem.asOwner)
+      }
+      let third = try await self.replace(filesystem, "/f", [3], as: expecting(second, second.contentToken))
+      _ = try await filesystem.remove(
+        path("/f"), expecting: .unchanged(expecting(third, third.contentToken)), filesystem.asOwner)
+    }
+  }
+
+  @Test("A token is refused in requests that an earlier release would perform without any condition")
+  func tokenInHeader() throws {
+    var header = Blocktree_V1_WriteHeader()
+    (header.writeMode, header.replacedToken) = (.replace, "a1")
+    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+    header.writeMode = .replaceUnchanged
+    #expect(try header.expectedFile == ExpectedFile.any.requiring(token: "a1"))
+    header.replaced = .init()
+    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
   }
 
   @Test("A request with a missing or unsuitable condition is refused")

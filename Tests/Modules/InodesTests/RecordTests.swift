@@ -25,6 +25,7 @@ struct RecordTests {
     content.unusedFencingToken = 9
     content.earlierKeys = [SealedEpochKey(epoch: 1, sealedKey: generator.bytes(60))]
     content.directoryFormat = 1
+    content.markAsResealed(from: content)
     content.plainVersion = 2
     return content
   }

@@ -158,8 +158,9 @@ struct WebDAVTests {
       let request = try #require(RequestHead(method: "PUT", target: "/dav/f", headers: headers))
       return ChangeCondition(putting: request).permittedWrite(over: present)
     }
-    let present = info()
-    let tag = EntityTag(id: present.id, version: present.version)
+    var present = info()
+    present.contentToken = "a1"
+    let tag = EntityTag(present)
     #expect(EntityTag(tag.description) == tag)
     for text in ["", "\"\"", "\"1-7\"", "W/\(tag)", "1-7-1", "\"1-7-x\"", "\""] {
       #expect(EntityTag(text) == nil, "\(text)")
@@ -170,12 +171,14 @@ struct WebDAVTests {
     #expect(try writing(["if-none-match": "*"], over: present) == nil)
     #expect(try writing(["if-match": "*"], over: present) == .replacingUnchanged(.any))
     #expect(try writing(["if-match": "*"], over: nil) == nil)
-    // The filesystem service checks whether the contents have changed: a new version may differ in attributes only.
+    // A new version may differ in attributes only.
     var later = present
     later.version += 2
     let expected = ChangeCondition.ConditionalWrite.replacingUnchanged(ReplacedFile(present))
     for headers in [["if-match": "\"x\", \(tag)"], ["if": "(<urn:a> [\(tag)])"]] {
-      #expect(try writing(headers, over: present) == expected && writing(headers, over: later) == expected)
+      #expect(
+        try writing(headers, over: present) == expected
+          && writing(headers, over: later) == .replacingUnchanged(ReplacedFile(later)))
       #expect(try writing(headers, over: nil) == nil)
     }
     #expect(try writing(["if-match": "\"1-8-1\""], over: present) == nil)
@@ -197,10 +200,24 @@ struct WebDAVTests {
     #expect(try writing(["if-unmodified-since": "Thu, 01 Jan 1970 00:00:00 GMT"], over: present) == nil)
   }
 
+  @Test("A tag from before a restore matches no other content", arguments: [true, false], [true, false])
+  func restored(hadToken: Bool, hasToken: Bool) throws {
+    var (before, same) = (info(), info())
+    (before.contentToken, same.contentToken) = (hadToken ? "a1" : nil, hasToken ? "a1" : nil)
+    var other = same
+    other.contentToken = hasToken ? "b2" : nil
+    if !(hadToken && hasToken) { other.changed = Timestamp(nanoseconds: before.changed.nanoseconds + 1) }
+    let condition = ChangeCondition(
+      try #require(RequestHead(method: "PUT", target: "/dav/f", headers: ["if-match": "\(EntityTag(before))"])))
+    #expect(condition.holds(for: same) && condition.permittedWrite(over: same) != nil && same.isSameVersion(as: before))
+    #expect(!condition.holds(for: other) && condition.permittedWrite(over: other) == nil)
+    #expect(!other.isSameVersion(as: before) && EntityTag(other) != EntityTag(before))
+  }
+
   @Test("Only the version that the client expects is removed, moved or copied")
   func otherChanges() throws {
     let present = info()
-    let tag = EntityTag(id: present.id, version: present.version)
+    let tag = EntityTag(present)
     func holds(_ headers: [String: String], for present: FileInfo?) throws -> Bool {
       let request = try #require(RequestHead(method: "DELETE", target: "/dav/f", headers: headers))
       return ChangeCondition(request).holds(for: present)

@@ -122,6 +122,11 @@ extension Client {
   ///
   /// Only for the owner of the path and the owner of the root directory.
   public func tasks(at path: String = "/") async throws -> [BackgroundTask] {
+    try await self.tasksAndGap(at: path).tasks
+  }
+
+  /// The result of ``tasks(at:)``, and the error of a cluster whose tasks are missing in it.
+  package func tasksAndGap(at path: String) async throws -> (tasks: [BackgroundTask], gap: BlocktreeError?) {
     let path = try self.treePath(path)
     let fromParent: [BackgroundTask]
     let (first, second) = self.withSplitTimeout
@@ -130,12 +135,15 @@ extension Client {
     } catch let error as BlocktreeError {
       // The owner of a directory may see the tasks of its own processes even if the parent's processes refuse.
       guard let own = try? await first.tasksOfAncestorCluster(at: path, levels: 0) else { throw error }
-      return own
+      return (own, error)
     }
     // If the cluster that serves the path cannot be asked now, still return the parent's tasks.
-    let own = (try? await second.tasksOfServingCluster(at: path)) ?? []
+    let own: [BackgroundTask]
+    do { own = try await second.tasksOfServingCluster(at: path) } catch {
+      return (fromParent, error as? BlocktreeError)
+    }
     let known = Set(fromParent.map(\.id))
-    return fromParent + own.filter { !known.contains($0.id) }
+    return (fromParent + own.filter { !known.contains($0.id) }, nil)
   }
 
   /// The current state of a task; nil if the processes that started it no longer remember it.

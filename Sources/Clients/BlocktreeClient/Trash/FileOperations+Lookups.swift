@@ -14,11 +14,11 @@ extension FileOperations {
     }
   }
 
-  /// Describes a file; nil if it does not exist, or if the caller cannot look at it.
+  /// Describes a file; nil if it does not exist, or if the caller may not look at it.
   func statIfVisible(_ path: TreePath, followsLink: Bool = false) async throws -> FileInfo? {
     do {
       return try await self.stat(path.description, followsLink: followsLink)
-    } catch let error as BlocktreeError where error.affectsOneFile {
+    } catch  where LookupFailure(error) != .unknown {
       return nil
     }
   }

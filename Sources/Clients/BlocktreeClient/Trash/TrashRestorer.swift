@@ -36,6 +36,8 @@ package struct TrashRestorer: Sendable {
     let (path, target) = try (self.operations.parsedPath(text), self.operations.parsedPath(destination ?? text))
     let found = try await self.search.all(at: text)
     if let report = try await self.resume(path, at: target, among: found.files, since: since) { return report }
+    // The last item may be in a directory that could not be read.
+    if id == nil, let error = found.unreadable.values.first { throw error }
     let file = found.files.last { id == nil ? !$0.isVersion : $0.id == id }
     if id == nil, file == nil || target == path && (since != nil || file?.removedWith != nil),
       try await self.operations.statIfPresent(path, followsLink: true)?.type == .directory
@@ -116,7 +118,8 @@ package struct TrashRestorer: Sendable {
   /// Describes the file of a version, and any other item itself.
   private func infoOfFile(_ file: TrashedFile) async throws -> FileInfo? {
     guard let path = file.pathOfFile else { return file.entry.info }
-    return try await self.operations.statIfVisible(path)
+    // Only a note depends on this, and the versions of a damaged file must be restorable.
+    return try? await self.operations.statIfVisible(path)
   }
 
   private static func report(
@@ -169,7 +172,8 @@ package struct TrashRestorer: Sendable {
     }
     let times: [Timestamp] = items.map(\.item.removed) + [tree.removed, marker?.times.upperBound].compactMap { $0 }
     guard let first = times.min(), let last = times.max() else {
-      guard let error = tree.listings[top]?.error else {
+      let errors: [BlocktreeError] = tree.listings.values.compactMap(\.error)
+      guard let error = tree.listings[top]?.error ?? errors.first(where: { LookupFailure($0) == .unknown }) else {
         guard since == nil, let file = tree.remaining(after: []).last else { throw TrashError.notInTrash(path) }
         throw TrashError.nameTaken(file.originalPath)
       }

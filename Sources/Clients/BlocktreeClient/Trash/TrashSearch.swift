@@ -19,6 +19,9 @@ package struct TrashSearch: Sendable {
       self.unsearched.filter { $0.value.reason == .permissionDenied }.keys.min()
     }
 
+    /// The part of ``unsearched`` that is not closed to the caller.
+    var unreadable: [TreePath: BlocktreeError] { self.unsearched.filter { LookupFailure($0.value) == .unknown } }
+
     fileprivate mutating func add(_ files: [TrashedFile], from listing: Listing) {
       self.files += files
       if let error = listing.error { self.unsearched[listing.originalPath] = error }
@@ -65,7 +68,7 @@ package struct TrashSearch: Sendable {
     guard isDirectory else { return exact }
     // Report a directory that cannot be listed at all as an error.
     _ = try await self.operations.listPage(text, count: 1)
-    var findings = Findings(files: exact.files.filter { $0.removedWith == nil })
+    var findings = Findings(files: exact.files.filter { $0.removedWith == nil }, unsearched: exact.unreadable)
     for listing in try await self.walk(path, originally: path).values { findings.add(listing.trash, from: listing) }
     findings.files.sort(by: TrashedFile.isOlder)
     return findings
@@ -76,11 +79,12 @@ package struct TrashSearch: Sendable {
     let path = try self.operations.parsedPath(text)
     var findings = Findings()
     guard let name = path.last?.description, let parent = path.parent else { return findings }
-    for directory in try await self.presentAndRemovedDirectories(at: parent) {
+    for directory in try await self.presentAndRemovedDirectories(at: parent, &findings) {
       let listing = try await self.listing(of: directory)
       findings.add(listing.trash.filter { $0.originalPath == path }, from: listing)
       let place = try directory.currentPath.child(name)
-      guard let removal = directory.removal, let info = try await self.operations.statIfVisible(place) else { continue }
+      guard let removal = directory.removal, let info = try await self.info(at: place, originally: path, &findings)
+      else { continue }
       findings.files.append(
         TrashedFile(
           originalPath: path, currentPath: place,
@@ -139,20 +143,36 @@ package struct TrashSearch: Sendable {
   }
 
   /// The directories that are or were at a path. Each of them, or one of its parents, may have been removed.
-  private func presentAndRemovedDirectories(at path: TreePath) async throws -> [Directory] {
+  private func presentAndRemovedDirectories(at path: TreePath, _ findings: inout Findings) async throws -> [Directory] {
     guard let name = path.last?.description, let parent = path.parent else {
       return [Directory(originalPath: path, currentPath: path)]
     }
     var directories: [Directory] = []
-    for above in try await self.presentAndRemovedDirectories(at: parent) {
+    for above in try await self.presentAndRemovedDirectories(at: parent, &findings) {
       let place = try above.currentPath.child(name)
       // A link in a removed directory can lead to files that are not in the trash.
-      if try await self.operations.statIfVisible(place, followsLink: above.removal == nil)?.type == .directory {
+      if try await self.info(at: place, originally: path, followsLink: above.removal == nil, &findings)?.type
+        == .directory
+      {
         directories.append(Directory(originalPath: path, currentPath: place, removal: above.removal))
       }
-      directories += Self.directories(among: try await self.listing(of: above).trash.filter { $0.originalPath == path })
+      let listing: Listing = try await self.listing(of: above)
+      if let error = listing.error, LookupFailure(error) == .unknown { findings.unsearched[parent] = error }
+      directories += Self.directories(among: listing.trash.filter { $0.originalPath == path })
     }
     return directories
+  }
+
+  /// Describes a visible file. Records damage in `findings`, so that the search can continue.
+  private func info(
+    at place: TreePath, originally path: TreePath, followsLink: Bool = false, _ findings: inout Findings
+  ) async throws -> FileInfo? {
+    do {
+      return try await self.operations.statIfVisible(place, followsLink: followsLink)
+    } catch let error as BlocktreeError where error.affectsOneFile {
+      findings.unsearched[path] = error
+      return nil
+    }
   }
 
   private static func directories(among files: [TrashedFile]) -> [Directory] {

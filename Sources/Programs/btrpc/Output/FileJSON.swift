@@ -17,6 +17,7 @@ package struct FileJSON: Encodable {
   var type: String
   var size: UInt64?
   var version: UInt64?
+  var contentToken: String?
   var links: UInt32?
   var mode: String?
   var owner: String?
@@ -30,6 +31,10 @@ package struct FileJSON: Encodable {
   var target: String?
   /// Whether the stored data is damaged: true or nil.
   var isDamaged: Bool?
+  /// Whether the details could not be read for another reason: true or nil.
+  var isUnavailable: Bool?
+  /// Whether the caller may not see the details: true or nil.
+  var isWithheld: Bool?
   var generation: UInt64?
   /// The generation of the cluster that serves the directory, if it has its own.
   var servedByGeneration: UInt64?
@@ -53,6 +58,7 @@ package struct FileJSON: Encodable {
     self.type = info.type.description
     self.size = info.size
     self.version = info.version
+    self.contentToken = info.contentToken
     self.links = info.linkCount
     self.mode = info.mode.description
     self.owner = info.owner
@@ -74,13 +80,15 @@ package struct FileJSON: Encodable {
     self.target = target
   }
 
-  /// An entry of a directory. If the caller may not see the file's details, only name, id and type are set.
+  /// An entry of a directory. Without the file's details, only name, id, type and the reason are set.
   init(path: String? = nil, entry: DirectoryEntry, target: String? = nil) {
     if let info = entry.info {
       self.init(path: path, name: entry.name, info: info, target: target)
     } else {
       self.init(path: path, name: entry.name, id: entry.id.description, type: entry.type.description)
       self.isDamaged = entry.isDamaged ? true : nil
+      self.isUnavailable = entry.listedInfo == .unavailable ? true : nil
+      self.isWithheld = entry.listedInfo == .withheld ? true : nil
     }
   }
 

@@ -21,6 +21,8 @@ package struct PeopleSearch: Sendable {
     var parent: FileInfo?
     /// Whether a directory above is shared.
     var isBelowShare: Bool = false
+    /// Whether the directory could not be read, although it is not closed to the caller.
+    var isUnreadable: Bool = false
     var credentials: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
   }
 
@@ -36,7 +38,7 @@ package struct PeopleSearch: Sendable {
       people[index].rights = looked.flatMap { Self.rights(of: people[index].path, in: $0) }
     }
     var omissions: [String] = []
-    if !isComplete || found.count > Self.personCountMax {
+    if !isComplete || looked.contains(where: \.isUnreadable) || found.count > Self.personCountMax {
       omissions.append("Not all directories were searched; to search one completely, use 'btrpc user list DIRECTORY'.")
     }
     return DomainPeopleList(people: people, omissions: omissions)
@@ -87,6 +89,7 @@ package struct PeopleSearch: Sendable {
       }
     } catch {
       // Leave out the people in a directory that the caller may not list.
+      looked.isUnreadable = LookupFailure(error) == .unknown
     }
     return (looked, below)
   }

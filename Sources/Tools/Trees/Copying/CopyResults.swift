@@ -10,6 +10,7 @@ package final class CopyResults: Sendable {
     var path: String
     var size: UInt64
     var version: UInt64
+    var contentToken: String?
     /// The backup that the file comes from; nil if it comes from the domain.
     var backup: String?
   }
@@ -70,7 +71,10 @@ package final class CopyResults: Sendable {
   package func add(local: String, remote: String, _ info: FileInfo) {
     let backup = self.backupID(info.id)
     self.state.withLock {
-      $0.files.append(File(local: local, path: remote, size: info.size, version: info.version, backup: backup))
+      $0.files.append(
+        File(
+          local: local, path: remote, size: info.size, version: info.version, contentToken: info.contentToken,
+          backup: backup))
     }
   }
 

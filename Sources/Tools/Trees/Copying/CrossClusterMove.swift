@@ -220,6 +220,7 @@ package struct CrossClusterMove: Sendable {
       var entries: [DirectoryEntry] = []
       try await withErrorPath(source.text) {
         guard self.copiesEntries else { return }
+        if info.isStale { throw BlocktreeError.staleListing }
         for try await entry in self.client.list(source.text) { entries.append(entry) }
       }
       for entry in entries {
@@ -252,7 +253,7 @@ package struct CrossClusterMove: Sendable {
       let file = try await withErrorPath(source.text) {
         try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
       }
-      guard file.info.version == info.version else { throw Self.changedDuringMoveError(source) }
+      guard file.info.isSameVersion(as: info) else { throw Self.changedDuringMoveError(source) }
       copy = try await client.write(file.bytes, to: path, mode, mode: info.initialCopyMode, modified: info.modified)
     } else {
       copy = try await self.copyContent(source, info, to: destination)
@@ -298,7 +299,7 @@ package struct CrossClusterMove: Sendable {
         let extent = try await withErrorPath(source.text) {
           try await self.client.dataOrHole(in: source.text, at: offset)
         }
-        guard extent.info.version == info.version else { throw Self.changedDuringMoveError(source) }
+        guard extent.info.isSameVersion(as: info) else { throw Self.changedDuringMoveError(source) }
         end = extent.end
         if extent.isHole {
           try await writer.writeHole(byteCount: end - offset)
@@ -311,7 +312,7 @@ package struct CrossClusterMove: Sendable {
         let part = try await withErrorPath(source.text) {
           try await self.client.readBytes(source.text, at: offset, count: count)
         }
-        guard part.info.version == info.version, !part.bytes.isEmpty else { throw Self.changedDuringMoveError(source) }
+        guard part.info.isSameVersion(as: info), !part.bytes.isEmpty else { throw Self.changedDuringMoveError(source) }
         try await writer.write(part.bytes)
         offset += UInt64(part.bytes.count)
       }
@@ -390,7 +391,8 @@ package struct CrossClusterMove: Sendable {
         if original.info.type == .directory { return try await self.client.remove(path.text, .directory) }
         let version = original.info.version + removedNameCounts[original.info.id, default: 0]
         do {
-          try await self.client.remove(path.text, ifStill: original.info.id, version: version)
+          try await self.client.remove(
+            path.text, ifStill: original.info.id, version: version, token: original.info.contentToken)
         } catch let error as BlocktreeError where error.reason == .fileChanged {
           throw Self.changedDuringMoveError(path)
         }

@@ -190,6 +190,7 @@ package struct DownloadCopy: Sendable {
         await self.listSmallDirectories(among: &items)
         for inside in items { try await self.copyTree(inside, &deferredSteps, &jobs, &group) }
       }
+      if info.isStale { throw PathFailure(path: remote.text, error: BlocktreeError.staleListing) }
     case .symbolicLink:
       let target = try await withErrorPath(remote.text) { try await self.source.readSymbolicLink(remote.text) }
       try await LocalFile.onThread {

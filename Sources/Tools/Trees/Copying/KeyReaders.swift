@@ -10,7 +10,8 @@ extension Client {
   ///
   /// - Throws: an error with the reason `moreReaders`.
   func requireNoMoreReaders(from source: RemotePath, to destination: RemotePath) async throws {
-    let readers = await self.keyReaders(above: destination).subtracting(await self.keyReaders(above: source))
+    let readers = try await self.keyReaders(above: destination, source).subtracting(
+      self.keyReaders(above: source, source))
     var people: [String] = []
     for reader in readers.sorted() where !(await self.isProcess("\(reader)")) { people.append("\(reader)") }
     guard !people.isEmpty else { return }
@@ -21,11 +22,18 @@ extension Client {
   }
 
   /// The principals with a readcap for the directory of a path, or for one above it.
-  private func keyReaders(above path: RemotePath) async -> Set<TreePath> {
+  ///
+  /// - Throws: if a directory cannot be read, unless it is above `source`: its readers can read the original, too.
+  private func keyReaders(above path: RemotePath, _ source: RemotePath) async throws -> Set<TreePath> {
     var readers: Set<TreePath> = []
     var names = path.names
     while names.popLast() != nil {
-      guard let info = try? await self.stat("/" + names.joined(separator: "/")) else { continue }
+      let directory: RemotePath = RemotePath(text: "/" + names.joined(separator: "/"))
+      let info: FileInfo
+      do { info = try await self.stat(directory.text) } catch {
+        if LookupFailure(error) == .unknown, !directory.isSameOrAncestor(of: source) { throw error }
+        continue
+      }
       readers.formUnion(info.readcaps.compactMap { try? TreePath(parsing: $0) })
       if info.isCutOff { break }
     }

@@ -55,7 +55,12 @@ struct MovedSettings: Sendable {
   ///
   /// - Parameter name: count only the versions of this file; nil to count all items.
   mutating func countTrash(in directory: RemotePath, of name: String? = nil) async {
-    let items: [TrashItem] = ((try? await self.client.trash(of: directory.text)) ?? []).compactMap(\.trash)
+    var items: [TrashItem] = []
+    do { items = try await self.client.trash(of: directory.text).compactMap(\.trash) } catch {
+      if LookupFailure(error) == .unknown, (error as? BlocktreeError)?.isUnknownCall != true {
+        self.notes.append((directory, "its trash could not be read; any former versions stay behind there"))
+      }
+    }
     self.trashItemCount += items.count { name == nil || ($0.kind == .unknown ? $0.originalName : $0.versionOf) == name }
   }
 

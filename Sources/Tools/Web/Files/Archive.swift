@@ -9,6 +9,9 @@ internal import HummingbirdCore
 ///
 /// Files that cannot be read are left out, and are listed in a text file at the end of the archive. Unpacked files are
 /// at most as accessible as the originals; see ``FileInfo/archivedMode``.
+///
+/// After damage or an outage, the archive and its transfer break off at the end of that text, so that both the program
+/// that downloads and the one that unpacks fail.
 struct Archive: Sendable {
   static let omissionsFileName = "NOT IN THIS ARCHIVE.txt"
 
@@ -17,6 +20,12 @@ struct Archive: Sendable {
   /// For the visitor of a link: finds a file within the link. Such an archive has no symbolic links and credentials,
   /// and names no path of the domain.
   var findInLink: (@Sendable (WebPath) async throws -> PathAndFileID)?
+
+  private struct Omissions {
+    var lines: [String] = []
+    /// Whether a file is missing that the caller could normally get.
+    var hasFailure: Bool = false
+  }
 
   func download(named name: String, _ slot: TransferLimiter.Slot) -> Response {
     var response = Response(status: .ok, headers: [.contentType: "application/x-tar"], body: self.response(slot))
@@ -28,7 +37,7 @@ struct Archive: Sendable {
     ResponseBody { [self] writer in
       defer { withExtendedLifetime(slot) {} }
       let responseWriter = ResponseWriter(writer)
-      var omissions: [String] = []
+      var omissions: Omissions = Omissions()
       // Make names unique. Otherwise, unpacking would overwrite an entry, or write through a link of the same name.
       var names: Set<[UInt8]> = []
       func uniqueName(_ name: [UInt8]) -> [UInt8] {
@@ -43,13 +52,8 @@ struct Archive: Sendable {
         try await self.add(
           path, nil, as: uniqueName(LocalNameEncoding.bytes(path.name ?? "domain")), to: responseWriter, &omissions)
       }
-      if !omissions.isEmpty {
-        let text = Array((omissions.joined(separator: "\n") + "\n").utf8)
-        let entry = TarEntry(
-          name: uniqueName(Array(Self.omissionsFileName.utf8)), content: .file(byteCount: UInt64(text.count)),
-          mode: 0o600,
-          modified: .now)
-        try await responseWriter.write(entry.header + text + TarEntry.padding(after: UInt64(text.count)))
+      if !omissions.lines.isEmpty {
+        try await Self.write(omissions, as: uniqueName(Array(Self.omissionsFileName.utf8)), to: responseWriter)
       }
       try await responseWriter.write(TarEntry.end)
       try await responseWriter.flush()
@@ -57,10 +61,23 @@ struct Archive: Sendable {
     }
   }
 
+  private static func write(_ omissions: Omissions, as name: [UInt8], to writer: ResponseWriter) async throws {
+    let text: [UInt8] = Array((omissions.lines.joined(separator: "\n") + "\n").utf8)
+    let padding: [UInt8] = TarEntry.padding(after: UInt64(text.count))
+    var entry: TarEntry = TarEntry(
+      name: name, content: .file(byteCount: UInt64(text.count)), mode: 0o600, modified: .now)
+    guard omissions.hasFailure else { return try await writer.write(entry.header + text + padding) }
+    // tar accepts an archive that ends between two entries. So announce a byte that never comes.
+    entry.content = .file(byteCount: UInt64(text.count + padding.count + 1))
+    try await writer.write(entry.header + text + padding.map { _ in UInt8(ascii: "\n") })
+    try await writer.flush()
+    throw IncompleteTransfer()
+  }
+
   /// - Parameter known: the file's details from the listing of its directory.
   private func add(
     _ path: WebPath, _ known: FileInfo?, as name: [UInt8], to responseWriter: ResponseWriter,
-    _ omissions: inout [String]
+    _ omissions: inout Omissions
   ) async throws {
     let shownPath: String = self.findInLink == nil ? path.text : String(decoding: name, as: UTF8.self)
     do {
@@ -99,18 +116,21 @@ struct Archive: Sendable {
             }
           }
         }
+        if info.isStale { throw BlocktreeError.staleListing }
       case .symbolicLink:
         let target = try await self.client.readSymbolicLink(path.text)
         try await responseWriter.write(entry(.symbolicLink(target: LocalNameEncoding.bytes(target))).header)
       case .file where info.unix?.kind ?? .ordinary != .ordinary:
-        omissions.append("\(shownPath): it is a device, a pipe or a socket")
+        omissions.lines.append("\(shownPath): it is a device, a pipe or a socket")
       case .file, .credential: try await self.addFile(path, name, id: linked?.knownFile?.file, to: responseWriter)
-      default: omissions.append("\(path.text): it is a \(info.type)")
+      default: omissions.lines.append("\(path.text): it is a \(info.type)")
       }
-    } catch is BlocktreeError where self.findInLink != nil {
-      omissions.append("\(shownPath): it cannot be read through this link")
     } catch let error as BlocktreeError {
-      omissions.append(ErrorText.sentence(for: error, about: path.text, isNew: false))
+      if LookupFailure(error) == .unknown { omissions.hasFailure = true }
+      omissions.lines.append(
+        self.findInLink == nil
+          ? ErrorText.sentence(for: error, about: path.text, isNew: false)
+          : "\(shownPath): it cannot be read through this link")
     }
   }
 

@@ -200,7 +200,7 @@ package struct FileTable: Sendable {
     let name = HTML("a", ["href": "/files" + place.encoded, "class": "name \(kind)"], .name(entry.name))
     let about = HTML("a", ["href": "/files\(place.encoded)?about", "aria-label": "Details of \(shown)"], "Details")
     guard let info = entry.info else {
-      let what = entry.isDamaged ? "damaged" : "no permission"
+      let what: String = entry.isDamaged ? "damaged" : entry.isWithheld ? "no permission" : "cannot be read now"
       return HTML(
         "tr", [:], HTML("td", [:], box), HTML("td", [:], name),
         HTML("td", ["colspan": "3", "class": "hint"], .text(what)),

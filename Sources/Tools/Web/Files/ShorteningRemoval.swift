@@ -22,7 +22,8 @@ struct ShorteningRemoval: Sendable {
     try await self.shorteningIfNecessary(path) { path, renamed in
       // The rename itself raises the version by one. After any other change, the old version makes the removal fail.
       let version = renamed?.version == info.version &+ 1 ? info.version &+ 1 : info.version
-      try await self.client.remove(path.text, ifStill: info.id, version: version, toTrash: true)
+      try await self.client.remove(
+        path.text, ifStill: info.id, version: version, token: info.contentToken, toTrash: true)
     }
   }
 

@@ -67,12 +67,9 @@ package struct ChangeCondition: Hashable, Sendable {
     case nil: return self.forbiddenVersions == .all ? .creating : .replacing
     case .any: return present == nil ? nil : .replacingUnchanged(.any)
     case .one(let tags):
-      // The tag also changes with the attributes. So do not compare it here: the domain refuses the write only if the
-      // content has changed.
-      guard let present, let tag = tags.filter({ $0.id == present.id }).max(by: { $0.version < $1.version }) else {
-        return nil
-      }
-      return .replacingUnchanged(ReplacedFile(tag.id, version: tag.version))
+      // Changed attributes do not matter, because the new file keeps them.
+      guard let present, tags.contains(where: { $0.namesContent(of: present) }) else { return nil }
+      return .replacingUnchanged(ReplacedFile(present))
     case .unmodified:
       guard let present, self.holds(for: present) else { return nil }
       return .replacingUnchanged(ReplacedFile(present))
@@ -86,7 +83,7 @@ package struct ChangeCondition: Hashable, Sendable {
     guard let present else { return false }
     return switch expected {
     case .any: true
-    case .one(let tags): tags.contains(EntityTag(id: present.id, version: present.version))
+    case .one(let tags): tags.contains { $0.namesVersion(present) }
     case .unmodified(let time): present.modified.seconds <= time.seconds
     }
   }
@@ -97,7 +94,7 @@ package struct ChangeCondition: Hashable, Sendable {
     return switch self.forbiddenVersions {
     case nil: true
     case .all: false
-    case .these(let tags): !tags.contains(EntityTag(id: present.id, version: present.version))
+    case .these(let tags): !tags.contains { $0.namesVersion(present) }
     }
   }
 }

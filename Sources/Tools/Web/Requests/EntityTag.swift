@@ -2,28 +2,44 @@
 
 package import BlocktreeClient
 
-/// Names a version of a file (RFC 9110, 8.8.3): `"1-17-3"`, for the generation, number and version of its record.
+/// Names a version of a file (RFC 9110, 8.8.3): `"1-17-3-TIME-TOKEN"`.
+///
+/// Generation, number and version repeat after a restore, so the tag also has the content token. Processes of earlier
+/// releases send no token; the time of the last change then takes its place in comparisons.
 package struct EntityTag: Hashable, Sendable, CustomStringConvertible {
-  package let id: FileID
-  package let version: UInt64
+  /// All parts but the token.
+  private let record: String
+  /// Empty if it is unknown.
+  private let token: String
 
-  package init(id: FileID, version: UInt64) { (self.id, self.version) = (id, version) }
+  package init(_ info: FileInfo) {
+    let time: String = String(UInt64(bitPattern: info.changed.nanoseconds), radix: 36)
+    self.record = "\(info.id.generation)-\(info.id.inode)-\(info.version)-\(time)"
+    self.token = info.contentToken ?? ""
+  }
 
   /// Nil if the tag is weak, or has another form than this server's tags.
   package init?(_ text: some StringProtocol) {
     guard text.hasPrefix("\""), text.hasSuffix("\""), text.utf8.count > 2 else { return nil }
-    let numbers = text.dropFirst().dropLast().split(separator: "-", omittingEmptySubsequences: false)
-    guard numbers.count == 3, let generation = UInt64(numbers[0]), let inode = UInt64(numbers[1]),
-      let version = UInt64(numbers[2])
-    else { return nil }
-    self.init(id: FileID(generation: generation, inode: inode), version: version)
+    let parts: [Substring] = String(text).dropFirst().dropLast().split(separator: "-", omittingEmptySubsequences: false)
+    guard parts.count == 5 else { return nil }
+    (self.record, self.token) = (parts.dropLast().joined(separator: "-"), String(parts[4]))
   }
 
-  package var description: String { "\"\(self.id.generation)-\(self.id.inode)-\(self.version)\"" }
+  package var description: String { "\"\(self.record)-\(self.token)\"" }
+
+  /// Whether the file has not changed at all since it had this tag.
+  func namesVersion(_ info: FileInfo) -> Bool {
+    let present: EntityTag = EntityTag(info)
+    return self.record == present.record && (self.token == present.token || self.token.isEmpty || present.token.isEmpty)
+  }
+
+  /// Whether the file certainly has the content that it had with this tag.
+  func namesContent(of info: FileInfo) -> Bool { self.token == info.contentToken || self.namesVersion(info) }
 
   /// The valid tags in a list.
   ///
-  /// - Parameter comparesWeakly: whether `W/"1-17-3"` counts as `"1-17-3"`, as `If-None-Match` requires.
+  /// - Parameter comparesWeakly: whether `W/"TAG"` counts as `"TAG"`, as `If-None-Match` requires.
   package static func list(_ text: String, comparesWeakly: Bool = false) -> [EntityTag] {
     // Tags of this server contain no commas.
     text.split(separator: ",").compactMap { part in
@@ -37,5 +53,5 @@ package struct EntityTag: Hashable, Sendable, CustomStringConvertible {
 
 extension FileInfo {
   /// Changes with each change of the file.
-  var entityTag: String { EntityTag(id: self.id, version: self.version).description }
+  var entityTag: String { EntityTag(self).description }
 }

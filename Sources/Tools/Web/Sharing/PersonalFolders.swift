@@ -11,17 +11,18 @@ struct PersonalFolders: Sendable {
 
   let own: [Folder]
   let shared: [Folder]
-  /// Directories whose clusters did not answer, so that shared folders may be missing.
+  /// Directories whose clusters did not answer, so that folders may be missing.
   let unreachable: [WebPath]
 
   static func find(_ client: Client) async throws -> PersonalFolders {
-    async let own: [Folder] = self.ownFolders(client)
+    async let search: (folders: [Folder], unreachable: [WebPath]) = self.ownFolders(client)
     let shares = try await client.shares()
     let shared: [Folder] = shares.folders.compactMap { folder in
       WebPath(directory: folder.path).map { Folder(path: $0, info: folder.info) }
     }
+    let (own, unreachable): ([Folder], [WebPath]) = try await search
     return PersonalFolders(
-      own: try await own, shared: shared, unreachable: shares.unreachable.compactMap(WebPath.init(directory:)))
+      own: own, shared: shared, unreachable: unreachable + shares.unreachable.compactMap(WebPath.init(directory:)))
   }
 
   /// The folders below a directory that the person could not open.
@@ -40,19 +41,28 @@ struct PersonalFolders: Sendable {
   }
 
   /// Looks at the folder that an invitation creates, and at the first page of the directories that usually hold homes.
-  private static func ownFolders(_ client: Client) async throws -> [Folder] {
-    guard let person = client.profile.person.flatMap(WebPath.init(tree:)) else { return [] }
+  private static func ownFolders(_ client: Client) async throws -> (folders: [Folder], unreachable: [WebPath]) {
+    guard let person = client.profile.person.flatMap(WebPath.init(tree:)) else { return ([], []) }
     var found: [WebPath: FileInfo] = [:]
+    var unreachable: [WebPath] = []
     for directory in Set([WebPath.root, WebPath(names: ["home"]), person.parent ?? .root]) {
       let page = try await self.ifVisible { try await client.listPage(directory.text, includesInfo: true) }
-      for entry in page?.entries ?? [] { found[directory.appending(entry.name, meansDirectory: true)] = entry.info }
+      for entry in page?.entries ?? [] where entry.type == .directory {
+        let path: WebPath = directory.appending(entry.name, meansDirectory: true)
+        switch entry.listedInfo {
+        case .known(let info): found[path] = info
+        case .withheld: break
+        case .damaged, .unavailable: unreachable.append(path)
+        }
+      }
     }
     if let path = WebPath(directory: person.text + "-private"), found[path] == nil {
       found[path] = try await self.ifVisible { try await client.stat(path.text, followsLink: false) }
     }
-    return found.map { Folder(path: $0.key, info: $0.value) }
+    let folders: [Folder] = found.map { Folder(path: $0.key, info: $0.value) }
       .filter { $0.info.type == .directory && $0.info.share == nil && WebPath(tree: $0.info.owner) == person }
       .sorted { $0.path.text < $1.path.text }
+    return (folders, unreachable)
   }
 
   private static func ifVisible<Value>(_ read: () async throws -> Value) async throws -> Value? {

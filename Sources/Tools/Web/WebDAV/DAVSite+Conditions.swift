@@ -29,12 +29,17 @@ extension DAVSite {
       guard let header = IfHeader(text) else { throw Refusal(.badRequest) }
       tokens = header.claimedLockTokens
       let first = paths.first ?? .root
-      let holds = await header.holds { state, resource in
+      let holds = try await header.holds { state, resource in
         // Resources on other servers are unknown.
         guard let path = resource.map({ self.destination($0, request) }) ?? first else { return false }
         switch state {
         case .token(let token): return self.site.locks.covering(path).contains { $0.token == token }
-        case .entityTag(let tag): return (try? await self.client.stat(path.text).entityTag) == tag
+        case .entityTag(let tag):
+          do { return try await EntityTag(tag)?.namesVersion(self.client.stat(path.text)) ?? false } catch {
+            // With "Not", a file that cannot be read would satisfy the condition.
+            if LookupFailure(error) == .unknown { throw error }
+            return false
+          }
         }
       }
       guard holds else { throw Refusal(.preconditionFailed) }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
@@ -28,16 +29,16 @@ extension DAVSite {
     let place = WebPath(names: path.names, meansDirectory: info.type == .directory)
     let first = try await self.responseElement(place, info, propertyRequest)
     guard includesEntries, info.type == .directory else { return .multiStatus([first]) }
-    // Read the first page before the response begins, so that a missing permission can still set the status.
-    let page = try await self.client.listPage(path.text, includesInfo: true)
+    // Read the first page before the response begins, so that an error can still set the status. A later error breaks
+    // the response off.
+    let firstPage: ListedPage = try await self.page(of: place, from: nil, propertyRequest)
     let response = ResponseBody { writer in
       let head = "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:multistatus xmlns:D=\"DAV:\">"
-      try await writer.write(ByteBuffer(string: head + first))
-      var page = page
-      while true {
-        try await writer.write(ByteBuffer(string: self.entryResponseElements(page.entries, in: place, propertyRequest)))
-        guard let cursor = page.nextCursor else { break }
-        page = try await self.client.listPage(path.text, from: cursor, includesInfo: true)
+      try await writer.write(ByteBuffer(string: head + first + firstPage.elements))
+      var page: ListedPage = firstPage
+      while let cursor = page.nextCursor {
+        page = try await self.page(of: place, from: cursor, propertyRequest)
+        try await writer.write(ByteBuffer(string: page.elements))
       }
       try await writer.write(ByteBuffer(string: "</D:multistatus>"))
       try await writer.finish(nil)
@@ -47,28 +48,59 @@ extension DAVSite {
 
   private static let parallelCount = 16
 
-  /// The elements `D:response` for entries of a directory. Describes the targets of symbolic links, not the links
-  /// themselves. Leaves out broken links and files whose details the caller may not see, because file managers cannot
-  /// use them.
-  private func entryResponseElements(
-    _ entries: [DirectoryEntry], in directory: WebPath, _ propertyRequest: DAVProperties.PropertyRequest
-  ) async throws -> String {
-    try await withThrowingTaskGroup(of: (Int, String).self) { group in
-      var parts = [String](repeating: "", count: entries.count)
-      for (index, entry) in entries.enumerated() {
+  private typealias ListedPage = (elements: String, nextCursor: [UInt8]?)
+
+  /// The elements `D:response` for one page of a directory.
+  ///
+  /// Fails if an entry cannot be read. A status for that entry is not enough: programs that synchronize skip such
+  /// entries, and delete their copies.
+  private func page(
+    of directory: WebPath, from cursor: [UInt8]?, _ propertyRequest: DAVProperties.PropertyRequest
+  ) async throws -> ListedPage {
+    let page: DirectoryPage = try await self.client.listPage(directory.text, from: cursor, includesInfo: true)
+    guard !page.isStale else { throw Refusal(.serviceUnavailable) }
+    return try await withThrowingTaskGroup(of: (Int, String).self) { group in
+      var parts = [String](repeating: "", count: page.entries.count)
+      for (index, entry) in page.entries.enumerated() {
         if index >= Self.parallelCount, let (done, text) = try await group.next() { parts[done] = text }
-        group.addTask {
-          var info = entry.info
-          let path = directory.appending(entry.name)
-          if entry.type == .symbolicLink { info = try? await self.client.stat(path.text) }
-          guard let info else { return (index, "") }
-          let place = directory.appending(entry.name, meansDirectory: info.type == .directory)
-          return (index, try await self.responseElement(place, info, propertyRequest))
-        }
+        group.addTask { (index, try await self.responseElement(for: entry, in: directory, propertyRequest)) }
       }
       for try await (done, text) in group { parts[done] = text }
-      return parts.joined()
+      return (parts.joined(), page.nextCursor)
     }
+  }
+
+  /// Describes the target of a symbolic link, not the link itself. Empty if the name leads to no file.
+  private func responseElement(
+    for entry: DirectoryEntry, in directory: WebPath, _ propertyRequest: DAVProperties.PropertyRequest
+  ) async throws -> String {
+    let path: String = directory.appending(entry.name).text
+    do {
+      let info: FileInfo
+      switch entry.listedInfo {
+      case .known(let listed) where entry.type != .symbolicLink: info = listed
+      case .withheld: return Self.responseElement(forClosed: entry, in: directory)
+      case .known, .damaged, .unavailable: info = try await self.client.stat(path)
+      }
+      let place: WebPath = directory.appending(entry.name, meansDirectory: info.type == .directory)
+      return try await self.responseElement(place, info, propertyRequest)
+    } catch let error as BlocktreeError {
+      switch LookupFailure(error) {
+      case .absent: return ""
+      case .closed: return Self.responseElement(forClosed: entry, in: directory)
+      // The target of a link can be a text that is not a valid path.
+      case .unknown where error.reason == .invalidPath && entry.type == .symbolicLink: return ""
+      case .unknown: throw PathFailure(path: path, error: error)
+      }
+    }
+  }
+
+  /// Only the name and the type, for an entry whose details the caller may not see.
+  private static func responseElement(forClosed entry: DirectoryEntry, in directory: WebPath) -> String {
+    let isDirectory: Bool = entry.type == .directory
+    return Self.responseElement(
+      directory.appending(entry.name, meansDirectory: isDirectory),
+      found: DAVProperties.element(.dav("resourcetype"), isDirectory ? "<D:collection/>" : ""), missing: "")
   }
 
   /// The element `D:response` for one file.
@@ -77,9 +109,14 @@ extension DAVSite {
   {
     let locks = self.site.locks.covering(path)
     var stored: [XMLElement.Name: String] = [:]
+    var missingStatus: HTTPResponse.Status = .notFound
     if propertyRequest.needsStored, info.type == .file || info.type == .directory {
-      // If the caller may not read the stored properties, the file has none for it.
-      for (key, value) in (try? await self.client.extendedAttributes(path.text)) ?? [:] {
+      var attributes: [String: [UInt8]] = [:]
+      do { attributes = try await self.client.extendedAttributes(path.text) } catch let error as BlocktreeError {
+        // If the caller may not read the stored properties, the file has none for it.
+        if LookupFailure(error) == .unknown, error.code != .unimplemented { missingStatus = HTTPResponse.Status(error) }
+      }
+      for (key, value) in attributes {
         // Other programs may have written the attribute. Accept only an element with the right name, and rewrite it.
         if let name = DAVProperties.name(of: key), let element = try? XMLReader.read(value), element.name == name {
           stored[name] = element.standaloneXML
@@ -100,14 +137,18 @@ extension DAVSite {
         missing += DAVProperties.element(name, "")
       }
     }
-    return Self.responseElement(path, found: found, missing: missing)
+    return Self.responseElement(path, found: found, missing: missing, status: missingStatus)
   }
 
   /// The element `D:response` for the elements of the properties that a file has and lacks.
-  static func responseElement(_ path: WebPath, found: String, missing: String) -> String {
+  ///
+  /// - Parameter status: the status of the missing properties.
+  static func responseElement(_ path: WebPath, found: String, missing: String, status: HTTPResponse.Status = .notFound)
+    -> String
+  {
     var text = "<D:response><D:href>\(Self.href(path))</D:href>"
     if !found.isEmpty || missing.isEmpty { text += Self.propertyStatusElement(found, .ok) }
-    if !missing.isEmpty { text += Self.propertyStatusElement(missing, .notFound) }
+    if !missing.isEmpty { text += Self.propertyStatusElement(missing, status) }
     return text + "</D:response>"
   }
 

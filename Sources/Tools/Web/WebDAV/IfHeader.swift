@@ -90,11 +90,11 @@ package struct IfHeader: Hashable, Sendable {
   }
 
   /// Whether at least one list holds.
-  package func holds(_ isTrue: (State, _ resource: String?) async -> Bool) async -> Bool {
+  package func holds(_ isTrue: (State, _ resource: String?) async throws -> Bool) async rethrows -> Bool {
     for list in self.lists {
       var holds = true
       for condition in list.conditions where holds {
-        holds = await isTrue(condition.state, list.resource) != condition.isNegated
+        holds = try await isTrue(condition.state, list.resource) != condition.isNegated
       }
       if holds { return true }
     }

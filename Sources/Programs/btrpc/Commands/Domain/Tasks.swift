@@ -32,7 +32,11 @@ struct TasksCommand: ClientCommand {
 
   func run(_ client: Client) async throws {
     let path = self.path?.text ?? "/"
-    var tasks = try await withErrorPath(path) { try await client.tasks(at: path) }
+    let (found, gap): ([BackgroundTask], BlocktreeError?) = try await withErrorPath(path) {
+      try await client.tasksAndGap(at: path)
+    }
+    if let gap, gap.isOutage { ListingGaps.check(gap, at: path) }
+    var tasks: [BackgroundTask] = found
     var ended: [BackgroundTask] = []
     if self.taskWaitFlags.wait {
       for (number, task) in tasks.enumerated() where !task.isOver {
@@ -43,7 +47,7 @@ struct TasksCommand: ClientCommand {
     if self.options.json {
       try JSONOutput.print(tasks.map(TaskJSON.init))
     } else if tasks.isEmpty {
-      try CommandOutput.printLine("there are no background tasks")
+      if gap?.isOutage != true { try CommandOutput.printLine("there are no background tasks") }
     } else {
       for line in TaskText.table(tasks) { try CommandOutput.printLine(line) }
       for task in tasks {

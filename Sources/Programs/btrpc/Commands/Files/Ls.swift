@@ -47,14 +47,17 @@ struct Ls: ClientCommand {
     var array = JSONArrayWriter()
     let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
     var isFirst = true
-    var damaged: [String] = []
     try await self.forEach(paths) { path in
       let isStale = LatchingFlag()
       let rows = try await withErrorPath(path.text) { try await self.rows(client, path, isStale) }
       defer { if isStale.isSet { CommandOutput.noteStale(path.text) } }
-      for row in rows where row.entry.isDamaged { damaged.append(row.path) }
+      defer { if self.needsInfo { for row in rows { ListingGaps.check(row.entry, at: row.path) } } }
       if self.options.json {
-        for row in rows { try array.append(FileJSON(path: row.path, entry: row.entry, target: row.target)) }
+        for row in rows {
+          var file: FileJSON = FileJSON(path: row.path, entry: row.entry, target: row.target)
+          if isStale.isSet { file.isStale = true }
+          try array.append(file)
+        }
         return
       }
       if paths.count > 1 {
@@ -65,22 +68,17 @@ struct Ls: ClientCommand {
       for line in self.long ? Self.table(rows) : rows.map(\.entry.name) { try CommandOutput.printLine(line) }
     }
     if self.options.json { try array.finish() }
-    if damaged.isEmpty { return }
-    CommandOutput.flushQuietly()
-    for path in damaged {
-      CommandOutput.printError("\(Terminal.escaped(path)): the stored data is damaged; for details, see 'btrpc stat'")
-    }
-    throw ExitCode.failure
   }
 
+  private var needsInfo: Bool { self.long || self.byTime || self.bySize || self.options.json }
+
   private func rows(_ client: Client, _ path: RemotePath, _ isStale: LatchingFlag) async throws -> [Row] {
-    let needsInfo = self.long || self.byTime || self.bySize || self.options.json
     var rows: [Row] = []
     do {
       if self.listsDirectoryItself {
         throw BlocktreeError(code: .failedPrecondition, reason: .notDirectory, message: "")
       }
-      let listing = client.list(path.text, includesInfo: needsInfo) { isStale.set() }
+      let listing = client.list(path.text, includesInfo: self.needsInfo) { isStale.set() }
       for try await entry in listing {
         rows.append(Row(path: path.appending(entry.name).text, entry: entry))
       }
@@ -92,8 +90,8 @@ struct Ls: ClientCommand {
       ]
     }
     if self.long || self.options.json {
-      for index in rows.indices where rows[index].entry.type == .symbolicLink {
-        rows[index].target = try? await client.readSymbolicLink(rows[index].path)
+      for index in rows.indices where rows[index].entry.info?.type == .symbolicLink {
+        rows[index].target = try await ListingGaps.target(ofLink: rows[index].path, client)
       }
     }
     rows.sort { left, right in

@@ -64,6 +64,10 @@ struct TrashList: ClientCommand {
     try await self.forEach(paths) { path in
       let findings = try await withErrorPath(path.text) { try await TrashSearch(client).all(atOrBelow: path.text) }
       found += findings.files.map { ($0, path) }
+      for (place, error) in findings.unsearched.sorted(by: { $0.key < $1.key }) {
+        ListingGaps.check(error, at: path.inSameForm(place).text)
+      }
+      for file in findings.files { ListingGaps.check(file.entry, at: path.inSameForm(file.currentPath).text) }
       hiddenDirectory = hiddenDirectory ?? findings.hiddenDirectory
     }
     if self.options.json { return try JSONOutput.print(found.map { Item($0.file, foundAt: $0.argument) }) }

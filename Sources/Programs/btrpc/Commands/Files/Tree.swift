@@ -38,6 +38,8 @@ struct TreeCommand: ClientCommand {
     var type: String
     var size: UInt64?
     var error: String?
+    /// Whether the names come from a cached copy: true or nil.
+    var isStale: Bool?
     var children: [Node]?
   }
 
@@ -70,11 +72,11 @@ struct TreeCommand: ClientCommand {
       "\(directories) \(directories == 1 ? "directory" : "directories"), \(files) \(files == 1 ? "file" : "files")")
   }
 
-  private func line(_ item: Item, _ client: Client) async -> String {
+  private func line(_ item: Item, _ client: Client) async throws -> String {
     if item.level == 0 { return item.path.text }
     var text = Terminal.escaped(item.node.name)
     if self.sizes, let size = item.node.size { text = "[\(Format.size(size))] \(text)" }
-    if item.type == .symbolicLink, let target = try? await client.readSymbolicLink(item.path.text) {
+    if item.type == .symbolicLink, let target = try await ListingGaps.target(ofLink: item.path.text, client) {
       text += " -> \(Terminal.escaped(target))"
     }
     return item.prefix.own + text
@@ -85,16 +87,25 @@ struct TreeCommand: ClientCommand {
     var entries: [DirectoryEntry] = []
     let prefix: String = item.prefix.below
     item.node.children = []
+    let needsInfo: Bool = self.sizes || self.options.json
+    let isStale: LatchingFlag = LatchingFlag()
     do {
-      for try await entry in client.list(item.path.text, includesInfo: self.sizes || self.options.json) {
-        if !self.directoriesOnly || entry.type == .directory { entries.append(entry) }
+      let listing: DirectoryListing<Client> = client.list(item.path.text, includesInfo: needsInfo) { isStale.set() }
+      for try await entry in listing where !self.directoriesOnly || entry.type == .directory {
+        if needsInfo { ListingGaps.check(entry, at: item.path.appending(entry.name).text) }
+        entries.append(entry)
       }
     } catch let error as BlocktreeError where item.level > 0 && error.code != .unavailable {
       item.node.error = error.reason?.rawValue ?? error.code.description
       if !self.options.json { try CommandOutput.printLine("\(prefix)└── [\(ErrorText.sentence(for: error))]") }
+      ListingGaps.check(error, at: item.path.text)
       return []
     } catch {
       throw self.options.json ? error : PathFailure(path: item.path.text, error: error)
+    }
+    if isStale.isSet {
+      item.node.isStale = true
+      CommandOutput.noteStale(item.path.text)
     }
     return entries.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }.enumerated().map { index, entry in
       Item(

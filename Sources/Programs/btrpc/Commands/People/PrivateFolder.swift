@@ -23,7 +23,7 @@ struct PrivateFolder {
         // Files inherit the group, and any group but `/` reaches its files even in a closed directory.
         try await client.setAttributes(self.path, AttributeChanges(owner: self.person, group: "/"), followsLink: false)
       } catch {
-        try? await client.remove(self.path, ifStill: made.id, version: made.version)
+        try? await client.remove(self.path, ifStill: made.id, version: made.version, token: made.contentToken)
         throw error
       }
       CommandOutput.printNote("\(self.person) has the private folder \(self.path)")
