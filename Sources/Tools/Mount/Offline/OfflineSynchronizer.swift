@@ -24,6 +24,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     var tooLarge: Set<FileID> = []
     /// Files that the user may not read, since the last cleanup.
     var refused: Set<FileID> = []
+    /// Files and directories that could not be read, or have such entries. The copy is not up to date meanwhile.
+    var unread: Set<TreePath> = []
     /// Whether the log already says why files do not fit.
     var hasLoggedLackOfSpace = false
     var upToDateAt: Timestamp?
@@ -127,7 +129,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   private func addScan(of path: TreePath, checksPermissions: Bool = true) {
     self.state.withLock { state in
       // The scan tries to copy these files again.
-      if path == self.copy.root { state.tooLarge = [] }
+      if path == self.copy.root { (state.tooLarge, state.unread) = ([], []) }
       state.work.add(PathAndFileID(path), .init(isRecursive: true, checksPermissions: checksPermissions))
       state.work.needsCleanup = true
     }
@@ -260,11 +262,16 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     var directory = OfflineDirectory(info)
     let former = try await LocalFile.onThread { try self.copy.directory(info.id) }
     var cursor: [UInt8]?
+    var unread: Set<PathComponent> = []
     repeat {
       let page = try await self.live.list(place, after: cursor, includesInfo: true)
       for item in page.entries {
         let name = try PathComponent(item.name)
         var entry = OfflineDirectory.Entry(id: item.id, type: item.type, info: item.info)
+        switch item.listedInfo {
+        case .known, .withheld: break
+        case .damaged, .unavailable: unread.insert(name)
+        }
         if item.type == .symbolicLink {
           let known = former?.entries[name]
           entry.linkTarget = known?.id == item.id ? known?.linkTarget : nil
@@ -279,7 +286,16 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     } while cursor != nil
     try await self.recoveryCheck.check(directory, former: former, at: place.path)
     if self.state.withLock({ $0.mustSetAside }) { return }
-    try await self.store(directory, former: former, at: place.path, listing)
+    // The copy may be the last one. Keep it readable, even if another file has taken its name.
+    for name in unread {
+      guard let kept = former?.entries[name], kept.type == directory.entries[name]?.type else { continue }
+      if kept.id == directory.entries[name]?.id {
+        directory.entries[name] = kept
+      } else {
+        directory.entries[name]?.replacedID = try await LocalFile.onThread { self.copiedFile(of: kept) }
+      }
+    }
+    try await self.store(directory, former: former, at: place.path, unread: unread, listing)
   }
 
   private func linkTarget(_ place: PathAndFileID) async throws -> String? {
@@ -292,7 +308,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
 
   /// Stores the names of a directory, and adds the files and directories that must be copied.
   private func store(
-    _ listed: OfflineDirectory, former: OfflineDirectory?, at path: TreePath, _ listing: OfflineWork.Listing
+    _ listed: OfflineDirectory, former: OfflineDirectory?, at path: TreePath, unread: Set<PathComponent>,
+    _ listing: OfflineWork.Listing
   ) async throws {
     try await LocalFile.onThread {
       var (directory, upToDate) = (listed, [FileID]())
@@ -304,7 +321,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           if listing.isRecursive || !self.copy.store.contains(.directory(entry.id)) { listings.append(place) }
           continue
         }
-        guard entry.hasContent, let info = entry.info else { continue }
+        guard entry.hasContent, !unread.contains(name), let info = entry.info else { continue }
         self.copy.store.takeBack(info)
         let copied = try self.copy.wholeVersion(of: info)
         // The transfer finds out whether a contradiction comes from a recovery, or from an outdated listing.
@@ -331,6 +348,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
       try self.copy.setDirectory(directory)
       if path == self.copy.root { try self.copy.setRootID(directory.info.id) }
       self.state.withLock { state in
+        if unread.isEmpty { state.unread.remove(path) } else { state.unread.insert(path) }
         state.work.noteListed(directory.info.id, upToDate: upToDate)
         for place in listings { state.work.add(place, listing) }
         for transfer in transfers { state.work.add(transfer, isUrgent: !listing.isRecursive) }
@@ -381,7 +399,10 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     let wasPostponed = self.state.withLock { state in
       state.work.end(transfer, copied: copied)
       if let retry { state.work.add(retry, isUrgent: false) }
-      if copied != nil { state.work.postponed[transfer.id] = nil }
+      if copied != nil {
+        state.work.postponed[transfer.id] = nil
+        state.unread.remove(transfer.place.path)
+      }
       return unfinished != nil && state.work.postponed.updateValue(transfer, forKey: transfer.id) != nil
     }
     self.wake()
@@ -504,7 +525,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     }
     self.state.withLock { state in
       state.loggedSetAsideAdvice = advice
-      if state.work.waitingCount == 0 { state.upToDateAt = .now }
+      if state.work.waitingCount == 0, state.unread.isEmpty { state.upToDateAt = .now }
     }
   }
 
@@ -571,6 +592,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     if let error = error as? OfflineStoreError, error == .limitReached || error == .diskFull {
       return self.recordLackOfSpace(error, FileID(generation: 1, inode: 1))
     }
+    self.state.withLock { _ = $0.unread.insert(path) }
     self.note("\(path) is not kept: \(error)")
   }
 }

@@ -85,7 +85,7 @@ package struct SetAsideCopy: Sendable {
   private func path(of object: OfflineObject) -> String? {
     guard let cipher else { return nil }
     let path = self.path(ofFileNamed: cipher.fileName(of: object))
-    return access(path, F_OK) == 0 ? path : nil
+    return access(path, F_OK) == 0 || errno != ENOENT ? path : nil
   }
 
   func path(ofFileNamed name: String) -> String { "\(self.folder)/\(name)" }
