@@ -12,6 +12,7 @@ extension MountedTree {
     let hadName = self.state.withLock { $0.nodes.entryName(of: node) != nil }
     do {
       let (info, asked) = try await self.infoUsingCache(at: node)
+      try self.requireCurrent(node, info)
       await self.notifyKernelOfChanges(in: info, of: node)
       return try await self.reply(info, node, asked: asked)
     } catch let failure as MountErrno where failure.errorNumber == ESTALE {
@@ -86,6 +87,15 @@ extension MountedTree {
     }
   }
 
+  /// Throws ESTALE if a restore or recovery has discarded the file that the kernel means.
+  func requireCurrent(_ node: FUSENode, _ info: FileInfo) throws(MountErrno) {
+    let isRetired: Bool = self.state.withLock { state in
+      state.nodes.recordIdentity(info)
+      return state.nodes.isRetired(node)
+    }
+    if isRetired { throw MountErrno(ESTALE) }
+  }
+
   private func isOpen(_ node: FUSENode) -> Bool { self.state.withLock { $0.files.knownState(node) } != nil }
 
   private func isOpen(_ node: FUSENode, inProcessOf thread: UInt32) -> Bool {
@@ -95,6 +105,7 @@ extension MountedTree {
   func attributesForReply(_ info: FileInfo, linkTarget: [UInt8]? = nil) -> FUSEAttributes {
     self.state.withLock { state in
       state.accessListCache.recordInfo(info)
+      state.nodes.recordIdentity(info)
       guard let node = state.nodes.node(of: info.id) else { return }
       state.files.recordInfo(info, of: node)
       state.files.recordReplyToKernel(info, of: node)
@@ -110,7 +121,7 @@ extension MountedTree {
   /// The target of a symbolic link as shown here, because programs rely on its length. Nil for other files.
   func linkTarget(_ info: FileInfo, _ path: PathAndFileID) async throws -> [UInt8]? {
     guard info.type == .symbolicLink else { return nil }
-    if let known = self.state.withLock({ $0.nodes.linkTarget(of: info.id) }) { return known }
+    if let known = self.state.withLock({ $0.nodes.linkTarget(of: info) }) { return known }
     return self.linkTranslator.localTarget(try await self.tree.readSymbolicLink(path))
   }
 
@@ -156,7 +167,7 @@ extension MountedTree {
     let (info, known) = self.state.withLock { ($0.files.latestInfo(node), $0.nodes[kernelSizeOf: node]) }
     guard let info, info.size > known.minimum else { return }
     // Programs would read the zeros after the former end in its page.
-    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: info.version) }) {
+    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: VersionStamp(info)) }) {
       await self.dropKernelPages(of: node)
     }
     // A program on this machine may truncate the file during each notification.
@@ -188,11 +199,7 @@ extension MountedTree {
     // Programs that have the file open must be able to continue, even if the new mode forbids it.
     if change.mode != nil { await self.registerOpeningsInDomain(node) }
     var info: FileInfo?
-    if let size = change.size {
-      let changed = try await self.truncate(node, change.handle, to: size)
-      if size == 0 { self.state.withLock { $0.lostWrites.forget(changed.id) } }
-      info = changed
-    }
+    if let size = change.size { info = try await self.truncate(node, change.handle, to: size) }
     var changes = AttributeChanges()
     if !self.options.storesLocalOwners, change.uid != nil || change.gid != nil {
       // Refuse another owner: only the domain's owner can give files away, and only to principals, not to user ids.

@@ -167,7 +167,7 @@ extension MountedTree {
       case .file(let info, let named, let described)? = self.state.withLock({ $0.metadataCache.answer(place, at: .now) }
       )
     else { return nil }
-    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info.id)) }
+    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info)) }
     if info.type == .symbolicLink, target == nil { return nil }
     if let node, self.hasUnflushedWrites(node) { return nil }
     return self.entryForReply(info, at: place, asked: named, described: described, linkTarget: target)

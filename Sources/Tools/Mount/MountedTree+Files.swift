@@ -9,7 +9,9 @@ internal import Trust
 extension MountedTree {
   // MARK: Opening
 
-  func create(_ place: EntryName, mode: UInt32, _ unix: UnixAttributes?, flags: Int32) async throws -> FUSEReply {
+  func create(_ place: EntryName, mode: UInt32, _ unix: UnixAttributes?, flags: Int32, by thread: UInt32) async throws
+    -> FUSEReply
+  {
     let path = try self.path(of: place)
     let mode = self.modeInDomain(mode, isDirectory: false)
     var creation = FileCreation(
@@ -27,7 +29,10 @@ extension MountedTree {
     }
     do {
       var info = file.infoAtOpening
-      if flags & O_TRUNC != 0, info.size > 0 { info = try await file.truncate(to: 0, as: OpenFileChange()) }
+      if flags & O_TRUNC != 0, info.size > 0 {
+        try await RemovalBarrier(self, thread: thread).wait(toDiscard: info.id)
+        info = try await file.truncate(to: 0, as: OpenFileChange())
+      }
       // Set the final access rules only if this call has created the file, not another machine.
       if creation.isExclusive || self.isProbablyNew(file.infoAtOpening, creation) {
         info = try await self.finishCreation(info, mode: mode, at: place)
@@ -106,7 +111,7 @@ extension MountedTree {
     if let info = leased, !self.options.ownership.permitsProfile(.read, of: info) { leased = nil }
     let info = self.state.withLock { state -> FileInfo? in
       guard let file = state.nodes.file(node), let known = leased ?? state.metadataCache.info(of: file, at: .now)?.info,
-        state.nodes.hasAllPages(of: node, version: known.version, byteCount: known.size)
+        state.nodes.hasAllPages(of: node, version: VersionStamp(known), byteCount: known.size)
       else { return nil }
       return known
     }
@@ -145,12 +150,17 @@ extension MountedTree {
   /// - Parameter former: an opening that was lost with its process, whose rights still apply; nil for none.
   private func open(_ node: FUSENode, writes: Bool, after former: Tree.File? = nil) async throws -> Tree.File {
     let path = try self.path(of: node)
+    let known: FileInfo? = self.state.withLock { $0.files.latestInfo(node) }
     let file =
       if let former {
         try await self.tree.reopenWithoutLocks(path, writes: writes, after: former)
       } else {
         try await self.tree.open(path, writes: writes, creation: nil)
       }
+    // Programs must not continue in a file that has lost changes which they have seen.
+    if let known, known.version > 0, !file.isOfflineCopy, file.infoAtOpening.contradicts(earlier: known) {
+      self.state.withLock { $0.nodes.retire(node) }
+    }
     do { try self.requireSameFile(node, file.infoAtOpening) } catch {
       self.backgroundWork.start { await file.close() }
       throw error
@@ -178,6 +188,7 @@ extension MountedTree {
   /// Throws ESTALE unless this is the file that the kernel means. The kernel then looks up the name again.
   private func requireSameFile(_ node: FUSENode, _ info: FileInfo) throws(MountErrno) {
     guard info.id == self.state.withLock({ $0.nodes.file(node) }) else { throw MountErrno(ESTALE) }
+    try self.requireCurrent(node, info)
   }
 
   private func registerOpening(
@@ -198,13 +209,13 @@ extension MountedTree {
       self.state.withLock { state in
         state.nodes[kernelSizeOf: node].recordRead(ofSize: info.size)
         // The kernel caches a memory-mapped file even if other reads bypass its cache.
-        state.nodes.recordCachedContents(isDirect ? nil : info.version, range, of: node)
+        state.nodes.recordCachedContents(isDirect ? nil : VersionStamp(info), range, of: node)
         state.nodes.recordCachedEnd(upTo: range.upperBound, isEnd: !isDirect && range.upperBound >= info.size, of: node)
       }
     } read: { offset, count, version in
       try await file.use { try await $0.read(at: offset, count: count, since: version) }
     }
-    let queue = WriteQueue(self.backgroundWork, self.pendingWriteByteCount, self.writePacer) { bytes, change, former in
+    let store: WriteQueue.Store = { bytes, change, former in
       guard let formerContent else {
         return try await self.storePendingWrite(bytes, in: file, as: change, after: former)
       }
@@ -212,17 +223,20 @@ extension MountedTree {
         try await self.storePendingWrite(bytes, in: file, as: change, after: former)
       }
     }
+    let writers: FileWriters? = self.options.closesBeforeStoring && writes ? FileWriters() : nil
+    if let writers { self.tree.deferredChanges?.setWriters(writers, of: info.id) }
+    let queue = WriteQueue(
+      self.backgroundWork, self.pendingWriteByteCount, self.writePacer,
+      store: writers.map { self.storingLate(info.id, node, $0, store) } ?? store)
     return self.state.withLock { state in
       let handle = state.nextHandle()
-      let opening = Opening(file: file, reader: reader, writes: queue, appends: appends, formerContent: formerContent)
+      let opening = Opening(
+        file: file, reader: reader, writes: queue, writers: writers, appends: appends, formerContent: formerContent)
       state.files.add(opening, handle, info)
-      if flags & O_TRUNC != 0 {
-        state.lostWrites.forget(info.id)
-        state.nodes[kernelSizeOf: node] = KernelFileSize(0)
-      }
+      if flags & O_TRUNC != 0 { state.nodes[kernelSizeOf: node] = KernelFileSize(0) }
       // The kernel may keep cached pages of this very version. It drops all others now.
       let keepsCache =
-        !isDirect && flags & O_TRUNC == 0 && state.nodes.hasPagesOfSingleVersion(of: node, version: info.version)
+        !isDirect && flags & O_TRUNC == 0 && state.nodes.hasPagesOfSingleVersion(of: node, version: VersionStamp(info))
       if !keepsCache {
         let drop = state.nodes.recordDroppedPages(node)
         // Only other openings can reach the pages until the kernel has processed this answer.
@@ -268,7 +282,8 @@ extension MountedTree {
     // Keep the error, because other programs may share the opening. A program that starts another one closes files on
     // the way, and ignores errors.
     if writes.hasWritesOrFailure {
-      let storesLater = self.options.closesBeforeStoring
+      // Near a quota, a program that overwrites a file must learn whether the former content is back.
+      let storesLater = self.options.closesBeforeStoring && opening.formerContent == nil
       do { try await storesLater ? writes.flushInBackground() : writes.flushReportingFailure(forgets: false) } catch {
         failure = error
       }
@@ -295,14 +310,9 @@ extension MountedTree {
     guard let opening else { return .done }
     self.backgroundWork.start {
       // Until everything is stored, the file counts as open, so that other requests wait for it.
-      let failure = await self.failureAfterStoring(opening)
+      if opening.writes.hasWritesOrFailure { await opening.writes.waitForWrites() }
       await self.restoreFormerContent(opening)
-      self.state.withLock { state in
-        if self.options.closesBeforeStoring, let failure, let file = state.nodes.file(node) {
-          state.lostWrites.record(file, failure)
-        }
-        _ = state.files.remove(handle)
-      }
+      self.state.withLock { _ = $0.files.remove(handle) }
       if !owners.isEmpty {
         for owner in owners { try? await self.releaseLocks(owner) }
         for waiter in self.state.withLock({ $0.locks.endRelease(of: node) }) { waiter.resume() }
@@ -311,14 +321,6 @@ extension MountedTree {
       self.forget([FUSEForgottenNode(node: node, lookupCount: 1)])
     }
     return .done
-  }
-
-  /// Waits for all writes through an opening. Returns the error if some failed; nil if none did, or if a program
-  /// already got the error.
-  private func failureAfterStoring(_ opening: Opening) async -> MountErrno? {
-    guard opening.writes.hasWritesOrFailure else { return nil }
-    do { try await opening.writes.flushReportingFailure(forgets: false) } catch { return MountErrno(error) }
-    return nil
   }
 
   /// Closes an opening. Errors only go to the log: a program that needs them has checked `close` or `fsync`.

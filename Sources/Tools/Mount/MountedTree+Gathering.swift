@@ -58,7 +58,7 @@ extension MountedTree {
     } catch let error as BlocktreeError where error.reason != .outOfOrder {
       // The program was told that the mode is set, and may write more after the error. If no process can be reached,
       // do not try: it would only take long.
-      if let mode = attributes.mode, ![.unavailable, .deadlineExceeded].contains(error.code) {
+      if let mode = attributes.mode, !error.isOutage {
         _ = try? await self.setAttributes(file.node, AttributeChanges(mode: mode))
       }
       throw error
@@ -79,9 +79,6 @@ extension MountedTree {
     } catch {
       // The write may have been done, or may still be done.
       self.dropFromMetadataCache(file.node)
-      if (error as? BlocktreeError)?.reason != .outOfOrder, let path = try? self.path(of: file.node) {
-        self.tree.deferredChanges?.withLosses { $0.record(MountErrno(late: error), at: path) }
-      }
       throw error
     }
   }

@@ -134,7 +134,7 @@ extension MountedTree {
     let info = if let leased { leased } else { try await file.use { try await $0.describe() } }
     self.recordNewVersion(info)
     self.withMetadataCache { $0.recordInfo(info, asked: asked, at: $1) }
-    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: info.version) }) {
+    if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: VersionStamp(info)) }) {
       await self.dropKernelPages(of: node)
     } else if self.kernelCachePolicy.allowsCaching {
       // The kernel has the right pages, but its attributes may be older.

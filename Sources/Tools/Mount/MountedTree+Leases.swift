@@ -28,7 +28,7 @@ extension MountedTree {
 
   /// The entry of a name if a lease covers it, and nothing else is needed for the answer.
   func leasedEntry(_ info: FileInfo, at place: EntryName) -> FUSEEntry? {
-    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info.id)) }
+    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info)) }
     if info.type == .symbolicLink, target == nil { return nil }
     if let node, self.hasUnflushedWrites(node) { return nil }
     return self.entryForReply(info, at: place, asked: .now, linkTarget: target)

@@ -56,6 +56,7 @@ extension MountedTree {
         info.id, isDirectory: info.type == .directory, mode: attributes.mode, byteCount: info.size,
         linkTarget: linkTarget, at: place)
       $0.nodes.recordAttributes(attributes, of: node)
+      $0.nodes.recordIdentity(info)
       return node
     }
     var entry = self.kernelCachePolicy.makeEntry(node, attributes, named: asked, described: described ?? asked)
@@ -131,7 +132,6 @@ extension MountedTree {
 
   func rename(_ place: EntryName, to newPlace: EntryName, _ options: FUSERenameOptions) async throws -> FUSEReply {
     if options.contains(.exchange) { return try await self.exchange(place, with: newPlace) }
-    try await self.storeBeforeReplacing(place, newPlace)
     await self.registerOpeningsInDomain(newPlace)
     let (node, file) = (self.state.withLock { $0.nodes.node(at: place) }, self.file(at: place))
     self.noteMove(from: place, to: newPlace)
@@ -150,23 +150,6 @@ extension MountedTree {
       }
     }
     return .done
-  }
-
-  /// Stores the new version of a file before it replaces the former one. Programs write a new version under another
-  /// name, close it, and rename it. If `close` does not wait, the former version must stay until the new one is stored.
-  private func storeBeforeReplacing(_ place: EntryName, _ newPlace: EntryName) async throws {
-    guard self.options.closesBeforeStoring else { return }
-    let (openings, file) = self.state.withLock { state -> ([Opening], FileID?) in
-      guard state.nodes.node(at: newPlace) != nil, let node = state.nodes.node(at: place) else { return ([], nil) }
-      return (state.files.all(of: node), state.nodes.file(node))
-    }
-    // Wait until everything is stored. If a write has failed, the rename fails. Keep the error, so that programs that
-    // have the file open get it, too.
-    for opening in openings where opening.writes.hasWritesOrFailure {
-      try await opening.writes.flushReportingFailure(forgets: false)
-    }
-    // Storing may have failed after the program had closed the file. It gets the error now.
-    if let file, let failure = self.state.withLock({ $0.lostWrites.takeFailure(of: file) }) { throw failure }
   }
 
   private func exchange(_ place: EntryName, with other: EntryName) async throws -> FUSEReply {

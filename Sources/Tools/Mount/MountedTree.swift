@@ -59,7 +59,6 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     var nodes: NodeTable
     var files = OpenFiles<Tree.File>()
     var locks = LockTable<Tree.File>()
-    var lostWrites = LostWrites()
     var recentLookups = RecentLookupAttributes()
     var deferredLookupErrors = DeferredLookupErrors()
     var openRetries: OpenRetries = OpenRetries()
@@ -93,6 +92,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
   let writePacer: Pacer
+  let lostWrites: SharedLostWrites
+  let outageRetry: OutageRetry
   /// Progress of the requests that are not answered yet.
   private let progress = Mutex<[UInt64: AwaitedTransferProgress]>([:])
   private let log: @Sendable (String) -> Void
@@ -111,6 +112,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     self.tree = tree
     self.options = options
     self.writePacer = writePacer
+    self.lostWrites = tree.deferredChanges?.lostWrites ?? SharedLostWrites()
+    self.outageRetry = tree.deferredChanges?.outageRetry ?? OutageRetry()
     self.backgroundWork = backgroundWork
     self.pendingWriteByteCount = MemoryUsage(max: options.cacheSize.pendingWriteByteCountMax)
     self.kernelLeases = tree.leases.flatMap { leases in kernelCache.map { KernelLeases(leases, $0) } }
@@ -145,6 +148,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
 
   /// Stores all writes and closes all files. Call this when the kernel sends no more requests.
   package func close() async {
+    self.outageRetry.stop()
     let (openings, holders) = self.state.withLock { state in
       defer { (state.files, state.locks) = (OpenFiles(), LockTable()) }
       return (state.files.all, state.locks.all)
@@ -186,6 +190,10 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       default: break
       }
     }
+    switch reply {
+    case .opened(let file), .created(_, let file): self.recordWriter(request.callingThreadID, of: file.handle)
+    default: break
+    }
     return reply
   }
 
@@ -223,7 +231,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   private func answer(_ request: FUSERequest) async -> FUSEReply {
     if let reply = self.replyFromMemory(to: request) { return reply }
     do {
-      let reply = try await self.perform(request)
+      let reply = try await self.performAfterBarriers(request)
       if case .lookup = request.operation, case .entry(let entry) = reply {
         self.recordLookup(entry, by: request.callingThreadID)
       }
@@ -245,16 +253,26 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     return self.state.withLock { $0.recentLookups.takeAttributes(node, by: request.callingThreadID, at: .now) }
   }
 
+  private func performAfterBarriers(_ request: FUSERequest) async throws -> FUSEReply {
+    if self.options.isReadOnly, request.operation.changesSomething { throw MountErrno(EROFS) }
+    try self.refuseSelfReplacement(from: request)
+    if case .write(let write) = request.operation, !write.isFromCache {
+      self.recordWriter(request.callingThreadID, of: write.handle, write)
+    }
+    try await SyncBarrier(self)?.wait(before: request)
+    try await DeferralBarrier(self)?.wait(before: request)
+    return try await RemovalBarrier(self, thread: request.callingThreadID).pass(request) {
+      try await self.perform(request)
+    }
+  }
+
   private func perform(_ request: FUSERequest) async throws -> FUSEReply {
     let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
-    if self.options.isReadOnly, operation.changesSomething { throw MountErrno(EROFS) }
-    try self.refuseSelfReplacement(from: request)
-    try await DeferralBarrier(self)?.wait(before: request)
     switch operation {
     case .lookup(let name): return .entry(try await self.lookUp(self.entryName(name, in: node)))
     case .create(let name, let mode, let flags, _):
       return try await self.create(
-        self.entryName(name, in: node), mode: mode, self.newFileAttributes(by: request), flags: flags)
+        self.entryName(name, in: node), mode: mode, self.newFileAttributes(by: request), flags: flags, by: thread)
     case .mknod(let name, let mode, _):
       return try await self.makeNode(self.entryName(name, in: node), mode: mode, self.newFileAttributes(by: request))
     case .mkdir(let name, let mode):

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Glibc
 import Testing
 import Trust
 
@@ -46,15 +45,5 @@ struct DeferredStateTests {
     #expect(reserved.shown(stored) == Self.ids[0])
     #expect(reserved.stored(PathAndFileID(.root, .init(Self.ids[0]))).knownFile?.file == stored)
     #expect(reserved.take(in: 1, at: now) == nil)
-  }
-
-  @Test("A loss is reported once, for a directory above it")
-  func losses() throws {
-    var losses = DeferredLosses()
-    losses.record(MountErrno(ENOSPC), at: PathAndFileID(try TreePath(parsing: "/a/b/file")))
-    let taken: [Int32?] = try ["/other", "/a", "/a"].map {
-      losses.take(below: PathAndFileID(try TreePath(parsing: $0)))?.errorNumber
-    }
-    #expect(taken == [nil, ENOSPC, nil])
   }
 }

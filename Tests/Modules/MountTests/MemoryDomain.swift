@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Mount
 import Synchronization
 import Trust
 
 @testable import BlocktreeClient
+@testable import Mount
 
 /// A path, with or without a known file id.
 protocol MemoryPlace {
@@ -21,7 +21,7 @@ extension TreePath: MemoryPlace {
 
 /// A domain in memory that behaves like the filesystem service. Tests call the same methods to make changes from other
 /// machines.
-final class MemoryDomain: DomainTree {
+final class MemoryDomain: PreparedFileTree {
   typealias File = MemoryFile
 
   final class Inode: Sendable {
@@ -76,6 +76,15 @@ final class MemoryDomain: DomainTree {
     FilesystemStatus(
       totalByteCount: 40_960, usedByteCount: 8_192, freeByteCount: 32_768, inodeCount: 2, freeInodeCount: 7,
       sectorSize: 4_096, generation: 1))
+
+  /// Writes of these bytes fail with ENOSPC.
+  let refusedContents = Mutex<Set<[UInt8]>>([])
+  /// Whether listings lack descriptions, as if the files' cluster were down.
+  let omitsInfo = Mutex(false)
+
+  fileprivate func requireRoom(for bytes: [UInt8]) throws {
+    if self.refusedContents.withLock({ $0.contains(bytes) }) { throw Self.error(.resourceExhausted, .noSpace) }
+  }
 
   var calls: [String] { self.asked.withLock { $0 } }
   var openCount: Int { self.openFiles.withLock { $0.count } }
@@ -260,7 +269,8 @@ final class MemoryDomain: DomainTree {
       entries: page.map { entry in
         let info = entry.inode.info
         return DirectoryEntry(
-          name: entry.name.description, id: info.id, type: info.type, info: includesInfo ? info : nil)
+          name: entry.name.description, id: info.id, type: info.type,
+          info: includesInfo && !self.omitsInfo.withLock({ $0 }) ? info : nil)
       }, nextCursor: rest.count > page.count ? page.last.map { Array("\($0.order)".utf8) } : nil)
   }
 
@@ -272,6 +282,22 @@ final class MemoryDomain: DomainTree {
   func makeFile(_ path: some MemoryPlace, mode: FileMode, unix: UnixAttributes? = nil) async throws -> FileInfo {
     try await self.enter("makeFile")
     return try self.make(.file, mode, unix, at: path)
+  }
+
+  func create(
+    _ file: PreparedFile, at path: PathAndFileID, bytes: [UInt8], modified: Timestamp, unix: UnixAttributes?
+  ) async throws -> FileInfo {
+    try await self.enter("create")
+    try self.requireRoom(for: bytes)
+    let inode = Inode(Self.info(Int(file.id.inode), .file, file.mode))
+    _ = try inode.write(bytes, at: 0, setting: WrittenAttributes(modified: modified))
+    let info = try self.add(inode, at: path)
+    try self.answer("create")
+    return info
+  }
+
+  func reservedIDs(of file: MemoryFile) -> [FileID] {
+    (0..<8).map { _ in FileID(generation: 1, inode: UInt64(self.next())) }
   }
 
   func makeSymbolicLink(
@@ -576,6 +602,7 @@ final class MemoryFile: DomainFile {
       throw MemoryDomain.error(.failedPrecondition, .outOfOrder)
     }
     self.lastWrite.withLock { $0 = nil }
+    try self.tree.requireRoom(for: bytes)
     let info = try await self.change("file.write", change) { try $0.write(bytes, at: offset, setting: attributes) }
     self.lastWrite.withLock { $0 = change }
     return info

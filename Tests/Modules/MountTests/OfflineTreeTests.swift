@@ -20,6 +20,25 @@ struct OfflineTreeTests {
     } catch { return MountErrno(error).errorNumber }
   }
 
+  @Test("A file that the domain lists but cannot describe keeps its copy, even if it was replaced")
+  func undescribed() async throws {
+    let kept = try KeptDomain()
+    for path in ["/a", "/b"] { try await kept.write("old", to: path) }
+    try await kept.synchronized { synchronizer in
+      kept.domain.omitsInfo.withLock { $0 = true }
+      try await kept.domain.remove(TreePath(parsing: "/b"), .file)
+      for path in ["/b", "/c"] { try await kept.write("new", to: path) }
+      kept.report(try kept.event(.created, "/c"))
+      try await eventually { synchronizer.status.fileCount == 3 }
+    }
+    await kept.setConnected(false)
+    for path in ["/a", "/b"] {
+      #expect(try await kept.tree.describe(PathAndFileID(TreePath(parsing: path))).size == 3)
+      #expect(try await kept.read(path) == "old")
+    }
+    #expect(await self.errno { _ = try await kept.read("/c") } == ENETUNREACH)
+  }
+
   @Test("Without a connection, everything can be read, and nothing can be changed")
   func offline() async throws {
     let kept = try KeptDomain()

@@ -37,6 +37,26 @@ struct DeferringMountTests {
     echo last > last
     """
 
+  private static let refusals: String = """
+    btrpc mkdir /small; btrpc quota set /small 300K
+    head -c 400K /dev/zero | tr -c x x > text; gzip < text | btrpc put - /small/a.gz
+    folder=$PWD/small; mkdir $folder
+    btrpc mount --defer --foreground /small $folder > /dev/null 2>&1 & mount=$!
+    trap 'cd /; kill $mount || true' EXIT
+    until mountpoint -q $folder; do kill -0 $mount; sleep 0.02; done
+    cd $folder
+    for argument in . "-f ." "-f a.gz"; do
+      if gunzip a.gz; then exit 1; fi
+      gunzip --test a.gz; rm -f a
+      cp ../text lost || true
+      rm -f lost
+      if sync $argument; then exit 1; fi
+      sync $argument
+    done
+    cd /; if btrpc umount $folder; then exit 1; fi
+    wait $mount
+    """
+
   /// Stops the mount while it has a file in memory. On a busy machine, the mount can be faster, so this tries again.
   private static let collision: String = """
     mkdir folder
@@ -55,7 +75,7 @@ struct DeferringMountTests {
     wait $mount
     """
 
-  @Test("tar needs less than half a log entry for each file, barriers wait, and a collision keeps both files")
+  @Test("tar needs less than half a log entry for each file, barriers wait, and failures destroy no other file")
   func deferring() async throws {
     try await DaemonCluster.with(1) { cluster in
       let scratch = try Scratch()
@@ -84,6 +104,7 @@ struct DeferringMountTests {
         }
       }
       try await shell.succeed("test $(btrpc cat /tree/root/last) = last\n" + Self.collision)
+      try await shell.succeed(Self.refusals)
       withExtendedLifetime(scratch) {}
     }
   }

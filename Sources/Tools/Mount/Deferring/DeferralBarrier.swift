@@ -2,11 +2,9 @@
 
 internal import BlocktreeClient
 internal import FUSE
-private import Glibc
 private import Synchronization
-internal import Trust
 
-/// Stores deferred changes before the requests that rely on them, and reports their failures there.
+/// Stores deferred changes before the requests that rely on them. Removals and syncs have their own barriers.
 struct DeferralBarrier<Tree: DomainTree> {
   private let mount: MountedTree<Tree>
   private let changes: DeferredChanges
@@ -20,39 +18,24 @@ struct DeferralBarrier<Tree: DomainTree> {
   func wait(before request: FUSERequest) async throws {
     let node: FUSENode = request.node
     switch request.operation {
-    case .fsync:
-      await self.mount.waitForWrites(node)
-      try await self.store(node)
-      try self.requireNoFailure(ofOpen: node)
-      // After a collision, the program may have opened the other client's file by the same name.
-      if let failure = (try? self.mount.path(of: node)).flatMap({ path in
-        self.changes.withLosses { $0.take(below: path) }
-      }) {
-        throw failure
-      }
+    case .fsync: try self.requireNoFailure(ofOpen: node)
     case .write(let write) where write.offset >= max(0, DeferredContent.byteCountMax - write.bytes.count):
       // Only a stored file can have several steps in flight.
       try await self.store(node)
-    case .fsyncdir:
-      await self.mount.waitForAllWrites()
-      try await self.storeAll(reportingBelow: self.mount.path(of: node))
-    case .rename(let name, _, _, _):
-      let place: NodeTable.EntryName = try self.mount.entryName(name, in: node)
-      try await self.storeAll(reportingBelow: self.mount.path(of: place))
-    case .link(let existing, _): try await self.storeAll(reportingBelow: self.mount.path(of: existing))
+    case .rename, .link: try await self.storeAll()
     case .setlk(_, let lock, _):
       try await self.storeAll()
       if [.shared, .exclusive].contains(lock.kind) { try self.requireNoFailure(ofOpen: node) }
     case .flush where !self.mount.state.withLock({ $0.locks.openingsWithLocks(of: node) }).isEmpty:
       // Closing must release the locks even after a signal.
       try? await self.storeAll()
-    // Programs such as `gzip` remove the original after writing a new file.
-    case .unlink: try await self.storeAll(reportingBelow: self.mount.path(of: node))
-    case .rmdir: try await self.storeAll()
-    // Linux does not pass `syncfs` on, but `sync -f` opens the folder first.
+    // Linux does not pass `syncfs` on, but programs open the folder first.
     case .opendir where node == .root: try await self.storeAll()
     case .opendir, .readdir(_, 0, _):
-      if let directory = self.mount.reference(to: node) { try await self.changes.storeFiles(in: directory) }
+      guard let directory = self.mount.reference(to: node) else { return }
+      // Storing updates `ctime`, which `tar` compares after it has read the directory.
+      try await self.changes.storeFiles(in: directory)
+      try await self.changes.storeAttributes(of: directory)
     default: break
     }
   }
@@ -63,7 +46,7 @@ struct DeferralBarrier<Tree: DomainTree> {
     if let id = self.file(node) { try await self.changes.store(id) }
   }
 
-  private func storeAll(reportingBelow path: PathAndFileID? = nil) async throws {
+  private func storeAll() async throws {
     for node in self.mount.state.withLock({ $0.files.all.map(\.file.node) }) {
       // The last bytes of a closed file can still be in its queue.
       if let id = self.file(node), self.changes.info(of: id) != nil || self.changes.outcome(of: id) != nil {
@@ -71,7 +54,6 @@ struct DeferralBarrier<Tree: DomainTree> {
       }
     }
     try await self.changes.storeAll()
-    if let path, let failure = self.changes.withLosses({ $0.take(below: path) }) { throw failure }
   }
 
   private func requireNoFailure(ofOpen node: FUSENode) throws {

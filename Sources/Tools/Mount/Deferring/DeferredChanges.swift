@@ -22,6 +22,7 @@ package final class DeferredChanges: Sendable {
     let path: PathAndFileID
     var content: DeferredContent
     let createdAt: Instant = .now
+    var writers: FileWriters?
     var isOpen: Bool = true
     var isSent: Bool = false
   }
@@ -40,7 +41,6 @@ package final class DeferredChanges: Sendable {
     /// The results for files that are still open.
     var outcomes: [FileID: DeferredFileWriter.Outcome] = [:]
     var ids: ReservedFileIDs = ReservedFileIDs()
-    var losses: DeferredLosses = DeferredLosses()
     var byteCount: Int = 0
     /// The number of files that were created since the last batch.
     var recentCount: Int = 0
@@ -56,7 +56,9 @@ package final class DeferredChanges: Sendable {
   private static let delay: Duration = .milliseconds(800)
   private static let tick: Duration = .milliseconds(100)
 
-  private let tree: ClientTree
+  let lostWrites: SharedLostWrites = SharedLostWrites()
+  let outageRetry: OutageRetry = OutageRetry()
+  private let tree: any PreparedFileTree
   private let root: TreePath
   private let byteCountMax: Int
   private let backgroundWork: BackgroundWork
@@ -66,7 +68,7 @@ package final class DeferredChanges: Sendable {
   private let progress: AwaitedTransferProgress = AwaitedTransferProgress()
 
   init(
-    _ tree: ClientTree, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
+    _ tree: any PreparedFileTree, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
     log: @escaping @Sendable (String) -> Void
   ) {
     self.tree = tree
@@ -78,10 +80,6 @@ package final class DeferredChanges: Sendable {
 
   func withIDs<Value: Sendable>(_ body: (inout ReservedFileIDs) -> Value) -> Value {
     self.state.withLock { body(&$0.ids) }
-  }
-
-  func withLosses<Value: Sendable>(_ body: (inout DeferredLosses) -> Value) -> Value {
-    self.state.withLock { body(&$0.losses) }
   }
 
   // MARK: Reading
@@ -168,12 +166,14 @@ package final class DeferredChanges: Sendable {
     }
   }
 
-  func close(_ id: FileID) {
+  func setWriters(_ writers: FileWriters, of id: FileID) { self.state.withLock { $0.files[id]?.writers = writers } }
+
+  func close(_ id: FileID) async {
     let outcome: DeferredFileWriter.Outcome? = self.state.withLock { state in
       state.files[id]?.isOpen = false
       return state.outcomes.removeValue(forKey: id)
     }
-    outcome?.opening?.close()
+    await outcome?.opening?.close()
   }
 
   // MARK: Waiting
@@ -251,7 +251,8 @@ package final class DeferredChanges: Sendable {
     }
     // In this order, the files of a directory arrive together.
     for file in chosen.filter({ !$0.isSent }).sorted(by: { $0.createdAt < $1.createdAt }) {
-      let writer = DeferredFileWriter(tree: self.tree, path: file.path, content: file.content, isOpen: file.isOpen)
+      let writer = DeferredFileWriter(
+        tree: self.tree, outageRetry: self.outageRetry, path: file.path, content: file.content, isOpen: file.isOpen)
       self.backgroundWork.start {
         let transfer: Pacer.Transfer = await self.pacer.beginInTurn(file.content.bytes.count)
         let outcome: DeferredFileWriter.Outcome = await AwaitedTransferProgress.$current.withValue(self.progress) {
@@ -266,13 +267,16 @@ package final class DeferredChanges: Sendable {
 
   private func finish(_ file: File, _ outcome: DeferredFileWriter.Outcome) {
     let id: FileID = file.content.info.id
-    if let failure = outcome.failure { self.report(failure.error, failure.effect, at: file.path) }
+    if let failure = outcome.failure {
+      self.report(
+        failure.error, failure.effect, of: id, at: file.path, leaving: outcome.hasName ? .incomplete(nil) : .nameless)
+    }
     self.updateAndWake { state in
       if let stored = outcome.id { state.ids.record(id, storedAs: stored) }
       if state.files.removeValue(forKey: id)?.isOpen == true {
         state.outcomes[id] = outcome
-      } else {
-        outcome.opening?.close()
+      } else if let opening = outcome.opening {
+        self.backgroundWork.start { await opening.close() }
       }
       state.names[file.name] = nil
       state.byteCount -= file.content.bytes.count
@@ -291,19 +295,22 @@ package final class DeferredChanges: Sendable {
       do {
         // New names would change the modification time again.
         try await self.storeFiles(in: .id(id))
-        _ = try await self.tree.setAttributes(pending.path, pending.changes)
+        _ = try await self.outageRetry.run { _ in try await self.tree.setAttributes(pending.path, pending.changes) }
       } catch {
-        self.report(error, "attributes of \(pending.path) are lost", at: pending.path)
+        self.report(error, "attributes of \(pending.path) are lost", of: id, at: pending.path, leaving: .nothing)
       }
       self.updateAndWake { $0.attributes[id] = nil }
     }
     return pending.createdAt
   }
 
-  private func report(_ error: any Error, _ effect: String, at path: PathAndFileID) {
+  private func report(
+    _ error: any Error, _ effect: String, of id: FileID, at path: PathAndFileID, leaving remains: LostWrites.Remains
+  ) {
     let failure = MountErrno(error)
     self.log("\(effect): \(String(cString: strerror(failure.errorNumber))) (\(error))")
-    self.withLosses { $0.record(MountErrno(late: error), at: path) }
+    let writers: Set<CallingProgram> = self.state.withLock { $0.files[id]?.writers }?.programs ?? []
+    self.lostWrites.with { $0.record(MountErrno(late: error), of: id, at: path, leaving: remains, writers: writers) }
     self.withIDs { $0.pause(at: .now) }
   }
 
@@ -313,13 +320,5 @@ package final class DeferredChanges: Sendable {
       return exchange(&state.waiters, with: [:])
     }
     for waiter in waiters.values { waiter.resume() }
-  }
-}
-
-extension MountErrno {
-  /// The error that a later call gets for a deferred change. Programs and the kernel retry or ignore other numbers.
-  init(late error: any Error) {
-    let number: Int32 = MountErrno(error).errorNumber
-    self.init([ENOSPC, EDQUOT].contains(number) ? number : EIO, "a deferred change has failed")
   }
 }

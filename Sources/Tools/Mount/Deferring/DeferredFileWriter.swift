@@ -9,12 +9,14 @@ struct DeferredFileWriter: Sendable {
     /// The id in the domain; nil if the file was not stored.
     var id: FileID?
     /// Nil if the file was closed before, or could not be opened.
-    var opening: ClientFile?
+    var opening: (any DomainFile)?
     /// The error for programs, and its consequence for the log.
     var failure: (error: any Error, effect: String)?
+    var hasName: Bool = true
   }
 
-  let tree: ClientTree
+  let tree: any PreparedFileTree
+  let outageRetry: OutageRetry
   let path: PathAndFileID
   let content: DeferredContent
   /// Whether a program has the file open.
@@ -30,10 +32,11 @@ struct DeferredFileWriter: Sendable {
         if let shared = await self.shareEmptyFile() { return shared }
         path = try self.conflictPath()
         info = try await self.create(at: path)
+        outcome.hasName = false
         outcome.failure = (error, "another client has created \(self.path), so this mount's file is stored as \(path)")
       }
     } catch {
-      return Outcome(failure: (error, "data written to \(self.path) is lost"))
+      return Outcome(failure: (error, "data written to \(self.path) is lost"), hasName: false)
     }
     outcome.id = info.id
     let stored = PathAndFileID(path.path, .init(info.id), isLost: path.hasStalePath)
@@ -53,8 +56,28 @@ struct DeferredFileWriter: Sendable {
     var file: PreparedFile = self.content.prepared
     // The creator may use the file regardless of its mode, so the final mode follows the opening.
     if self.isOpen { file.mode = FileMode(rawValue: file.mode.rawValue | 0o600) }
-    return try await self.tree.create(
-      file, at: path, bytes: self.content.bytes, modified: self.content.info.modified, unix: self.content.info.unix)
+    let wanted: FileInfo = self.content.info
+    return try await self.outageRetry.run { isRetry in
+      do {
+        return try await self.tree.create(
+          file, at: path, bytes: self.content.bytes, modified: wanted.modified, unix: wanted.unix)
+      } catch let error as BlocktreeError where isRetry && error.reason == .alreadyExists {
+        // Only the answer to an earlier attempt may have been lost.
+        let found: FileInfo = try await self.tree.describe(path)
+        guard found.type == .file, found.size == wanted.size, found.modified == wanted.modified,
+          try await self.hasContent(at: path)
+        else { throw error }
+        return found
+      }
+    }
+  }
+
+  private func hasContent(at path: PathAndFileID) async throws -> Bool {
+    do {
+      return try await self.tree.read(path, count: DeferredContent.byteCountMax).bytes == self.content.bytes
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      return false
+    }
   }
 
   /// Uses the other client's file if both are empty, and the program accepts an existing one: programs that create the

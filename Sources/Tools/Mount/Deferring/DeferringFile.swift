@@ -3,13 +3,13 @@
 internal import BlocktreeClient
 
 /// An open file of a ``DeferringTree``. An operation that needs the domain stores a deferred file first.
-final class DeferringFile: DomainFile {
+final class DeferringFile<Stored: DomainFile>: DomainFile {
   let infoAtOpening: FileInfo
   /// Nil for the opening that has created a deferred file.
-  private let direct: ClientFile?
+  private let direct: Stored?
   private let changes: DeferredChanges
 
-  init(_ file: ClientFile, _ changes: DeferredChanges) {
+  init(_ file: Stored, _ changes: DeferredChanges) {
     (self.infoAtOpening, self.direct, self.changes) = (changes.shown(file.infoAtOpening), file, changes)
   }
 
@@ -19,14 +19,14 @@ final class DeferringFile: DomainFile {
 
   private var id: FileID { self.infoAtOpening.id }
   /// The opening at a process, if there is one.
-  var opening: ClientFile? { self.direct ?? self.changes.outcome(of: self.id)?.opening }
+  var opening: Stored? { self.direct ?? self.changes.outcome(of: self.id)?.opening as? Stored }
   var isLost: Bool { self.opening?.isLost ?? false }
 
-  private func stored() async throws -> ClientFile {
+  private func stored() async throws -> Stored {
     if let direct { return direct }
     try await self.changes.store(self.id)
     let outcome: DeferredFileWriter.Outcome? = self.changes.outcome(of: self.id)
-    if let opening = outcome?.opening { return opening }
+    if let opening = outcome?.opening as? Stored { return opening }
     if let failure = outcome?.failure { throw MountErrno(late: failure.error) }
     // The caller opens the file again.
     throw BlocktreeError(code: .notFound, reason: .noSuchActor, message: "No process has the file open.")
@@ -99,7 +99,7 @@ final class DeferringFile: DomainFile {
 
   func unlock(_ range: Range<UInt64>) async throws { try await self.stored().unlock(range) }
 
-  func close() {
-    if let direct { direct.close() } else { self.changes.close(self.id) }
+  func close() async {
+    if let direct { await direct.close() } else { await self.changes.close(self.id) }
   }
 }

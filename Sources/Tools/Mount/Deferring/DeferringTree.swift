@@ -6,21 +6,22 @@ internal import Trust
 
 /// A tree that creates small files in memory, and stores each with one request; see ``DeferredChanges``. Unlike in
 /// other trees, these files and some attributes of directories are not durable when a method returns.
-final class DeferringTree: DomainTree {
+final class DeferringTree<Base: PreparedFileTree>: DomainTree {
+  typealias File = DeferringFile<Base.File>
   private typealias Directory = (info: FileInfo, expiry: ContinuousClock.Instant)
 
   /// How long a directory's permissions and group are used to predict the result of a creation.
-  private static let directoryLifetime: Duration = .seconds(1)
-  private static let directoryCountMax: Int = 1_024
+  private static var directoryLifetime: Duration { .seconds(1) }
+  private static var directoryCountMax: Int { 1_024 }
 
-  private let base: ClientTree
+  private let base: Base
   private let changes: DeferredChanges
   private let ownership: Ownership
   /// The directories that this mount has recently made, or created files in.
   private let directories: Mutex<[DirectoryReference: Directory]> = Mutex([:])
 
   init(
-    _ base: ClientTree, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
+    _ base: Base, _ options: MountedTreeOptions, _ backgroundWork: BackgroundWork,
     log: @escaping @Sendable (String) -> Void
   ) {
     self.base = base
@@ -37,7 +38,9 @@ final class DeferringTree: DomainTree {
   private func stored(_ path: PathAndFileID) async throws -> PathAndFileID {
     if let info = self.changes.info(at: path) {
       try await self.changes.store(info.id)
-      if let failure = self.changes.withLosses({ $0.take(below: path) }) { throw failure }
+      if let failure = self.changes.lostWrites.with({ $0.failure(ofNameless: info.id, at: path.path) }) {
+        throw failure
+      }
     }
     if let known = path.knownFile { try await self.changes.storeAttributes(of: .id(known.file)) }
     return self.changes.withIDs { $0.stored(path) }
@@ -45,7 +48,7 @@ final class DeferringTree: DomainTree {
 
   // MARK: Deferring
 
-  func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> DeferringFile {
+  func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> File {
     let path: PathAndFileID = try await self.stored(path)
     var creation: FileCreation? = creation
     if let wanted = creation, wanted.mayBeDeferred, !wanted.mode.hasSetIDBit, wanted.unix?.mode?.hasSetIDBit != true,
@@ -60,8 +63,8 @@ final class DeferringTree: DomainTree {
       }
       creation?.reservesIDs = true
     }
-    let file: ClientFile = try await self.base.open(path, writes: writes, creation: creation)
-    self.changes.withIDs { $0.add(file.reservedIDs, at: .now) }
+    let file: Base.File = try await self.base.open(path, writes: writes, creation: creation)
+    self.changes.withIDs { $0.add(self.base.reservedIDs(of: file), at: .now) }
     return DeferringFile(file, self.changes)
   }
 
@@ -196,8 +199,8 @@ final class DeferringTree: DomainTree {
     self.changes.shown(try await self.base.changeExtendedAttribute(name, of: self.stored(path), change))
   }
 
-  func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: DeferringFile) async throws
-    -> DeferringFile
+  func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws
+    -> File
   {
     guard let opening = former.opening else { return try await self.open(path, writes: writes, creation: nil) }
     return DeferringFile(

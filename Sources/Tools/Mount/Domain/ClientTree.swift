@@ -7,7 +7,7 @@ internal import Trust
 /// A domain, accessed through its processes.
 ///
 /// After a lost connection, calls wait for a new one up to the client's timeout.
-package struct ClientTree: DomainTree {
+package struct ClientTree: DomainTree, PreparedFileTree {
   private var client: Client
   private let backgroundWork: BackgroundWork
   package let leases: MountLeases?
@@ -58,6 +58,8 @@ package struct ClientTree: DomainTree {
   package func makeFile(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
     try await self.addName(path) { try await self.client.at(path).makeFile(path.description, mode: mode, unix: unix) }
   }
+
+  func reservedIDs(of file: ClientFile) -> [FileID] { file.file.reservedIDs }
 
   func create(
     _ file: PreparedFile, at path: PathAndFileID, bytes: [UInt8], modified: Timestamp, unix: UnixAttributes?
@@ -191,7 +193,6 @@ package final class ClientFile: DomainFile {
   }
 
   package var infoAtOpening: FileInfo { self.file.info }
-  var reservedIDs: [FileID] { self.file.reservedIDs }
   package var isLost: Bool { self.file.isOver }
 
   package func describe() async throws -> FileInfo { try await self.file.stat() }

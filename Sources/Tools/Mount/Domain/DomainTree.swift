@@ -57,7 +57,18 @@ package protocol DomainTree: Sendable {
   func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File
 }
 
+/// A tree that can store a ``DeferringTree``'s files.
+protocol PreparedFileTree: DomainTree {
+  /// Creates a file with its content, atomically. Throws if the name is taken.
+  func create(
+    _ file: PreparedFile, at path: PathAndFileID, bytes: [UInt8], modified: Timestamp, unix: UnixAttributes?
+  ) async throws -> FileInfo
+  /// The ids that were reserved when a file was created.
+  func reservedIDs(of file: File) -> [FileID]
+}
+
 extension DomainFile {
+  package var isOfflineCopy: Bool { false }
   package var isLost: Bool { false }
 }
 
@@ -98,6 +109,8 @@ package protocol DomainFile: AnyObject, Sendable {
   var infoAtOpening: FileInfo { get }
   /// Whether the opening is known to be lost. Does not ask the domain.
   var isLost: Bool { get }
+  /// Whether the file is read from this machine, and can be older than one that the domain has shown.
+  var isOfflineCopy: Bool { get }
 
   func describe() async throws -> FileInfo
   /// Reads at most `MountLimits.transferByteCountMax` bytes; fewer than requested at the end of the file.

@@ -49,7 +49,10 @@ struct KernelAttributes: Sendable {
   ///
   /// - Parameter hasPages: whether the kernel may have cached contents of the file.
   func requiredNotifications(in info: FileInfo, hasPages: Bool, at now: Instant) -> RequiredNotifications {
-    guard info.version != self.infoKnownToKernel.version else { return [] }
+    guard
+      info.version != self.infoKnownToKernel.version
+        || info.version > 0 && info.changed != self.infoKnownToKernel.changed
+    else { return [] }
     guard self.isMultithreaded(at: now) else { return hasPages && self.hasSameSizeAndTime(info) ? .contents : [] }
     // Only an answer, or a read that ends early, can make a file shorter in the kernel. After `.contents`, the kernel
     // ignores the answer's attributes. So omit it if the file got shorter and the kernel has no pages to drop.

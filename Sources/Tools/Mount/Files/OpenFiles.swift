@@ -10,6 +10,8 @@ struct OpenFiles<File: DomainFile>: Sendable {
     let file: ReopenableFile<File>
     let reader: ReadAhead
     let writes: WriteQueue
+    /// Nil if no write can fail after `close`.
+    let writers: FileWriters?
     /// Whether writes go to the end of the file.
     let appends: Bool
     /// The content before the file was emptied through this opening, if it may have to be stored again.

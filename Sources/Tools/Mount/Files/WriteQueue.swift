@@ -34,6 +34,8 @@ actor WriteQueue {
 
   private var bufferedWrite: PendingWrite?
   private var failure: (any Error)?
+  /// The failure, until a write or a flush has thrown it.
+  private(set) var unreportedFailure: (any Error)?
   /// Whether the next write must throw `failure`, because no write has thrown it yet.
   private var mustFailNextWrite = false
   /// Number of steps that have begun.
@@ -71,7 +73,7 @@ actor WriteQueue {
         continue
       }
       if let failure, self.mustFailNextWrite {
-        self.mustFailNextWrite = false
+        (self.mustFailNextWrite, self.unreportedFailure) = (false, nil)
         throw failure
       }
       if self.bufferedWrite == nil {
@@ -121,6 +123,7 @@ actor WriteQueue {
   func flushReportingFailure(forgets: Bool = true) async throws {
     await self.waitForWrites()
     guard let failure else { return }
+    self.unreportedFailure = nil
     if forgets {
       self.failure = nil
       self.updatePendingFlag()
@@ -183,6 +186,7 @@ actor WriteQueue {
     // Failures of steps that depend on a failed one are not reported.
     if let failure, !self.isDrainingAfterFailure {
       (self.failure, self.mustFailNextWrite) = (self.failure ?? failure, true)
+      self.unreportedFailure = failure
       self.bufferedByteCount.add(-(self.bufferedWrite?.bytes.count ?? 0))
       self.bufferedWrite = nil
       self.isDrainingAfterFailure = true

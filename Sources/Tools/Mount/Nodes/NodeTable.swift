@@ -27,7 +27,7 @@ package struct NodeTable: Sendable {
   private enum CachedPages {
     case nothing
     /// Contents of one version, complete up to this offset.
-    case version(UInt64, byteCount: UInt64)
+    case version(VersionStamp, byteCount: UInt64)
     /// Contents of several versions, or written by programs.
     case mixed
   }
@@ -36,6 +36,8 @@ package struct NodeTable: Sendable {
     let file: FileID
     /// Whether this is a directory, which has only one name.
     let isDirectory: Bool
+    /// When the file was created; nil until it is stored.
+    var created: Timestamp?
     var kernelSize: KernelFileSize
     /// Where the file was seen, the latest place first. Empty if its names are gone or unknown.
     var knownNames: [EntryName] = []
@@ -92,6 +94,11 @@ package struct NodeTable: Sendable {
     self.nodesByFile[file].flatMap { self.nodes[$0]?.linkTarget }
   }
 
+  /// The target of exactly this link, not of an earlier one with its id.
+  func linkTarget(of info: FileInfo) -> [UInt8]? {
+    self.nodesByFile[info.id].flatMap { self.nodes[$0]?.created == info.created ? self.nodes[$0]?.linkTarget : nil }
+  }
+
   package func node(of file: FileID) -> FUSENode? { self.nodesByFile[file] }
 
   package func node(at place: EntryName) -> FUSENode? { self.nodesByName[place] }
@@ -144,7 +151,7 @@ package struct NodeTable: Sendable {
 
   /// The path of a file. If that is unknown or too long, `isLost` is true, and the path a former one or an ancestor's.
   private func lastKnownPath(of node: FUSENode) throws(MountErrno) -> (FileID, TreePath, isLost: Bool) {
-    guard let file = self.nodes[node]?.file else { throw MountErrno(ESTALE) }
+    guard let file = self.nodes[node]?.file, !self.isRetired(node) else { throw MountErrno(ESTALE) }
     var names: [PathComponent] = []
     var (next, base, isLost) = (node, self.mountedDirectory, false)
     while next != .root {
@@ -275,6 +282,25 @@ package struct NodeTable: Sendable {
     self.freeIfUnused(forgotten.node)
   }
 
+  // MARK: Restores
+
+  /// Retires the node with this id if it stands for another file: a restored cluster uses ids again.
+  mutating func recordIdentity(_ info: FileInfo) {
+    // The times of deferred and nameless files can be estimates.
+    guard info.version > 0, info.linkCount > 0, let node = self.nodesByFile[info.id] else { return }
+    if let created = self.nodes[node]?.created, created != info.created { return self.retire(node) }
+    self.nodes[node]?.created = info.created
+  }
+
+  /// Makes requests for a node fail with ESTALE. The next lookup of its id gets a new node, with empty caches.
+  mutating func retire(_ node: FUSENode) {
+    guard let former = self.nodes[node], !self.isRetired(node) else { return }
+    for place in former.knownNames { self.removeName(place) }
+    self.nodesByFile[former.file] = nil
+  }
+
+  func isRetired(_ node: FUSENode) -> Bool { self.nodes[node].map { self.nodesByFile[$0.file] != node } ?? false }
+
   // MARK: The kernel's cache
 
   subscript(kernelSizeOf node: FUSENode) -> KernelFileSize {
@@ -283,12 +309,12 @@ package struct NodeTable: Sendable {
   }
 
   /// Whether the kernel has cached contents of a file, all of this version.
-  package func hasPagesOfSingleVersion(of node: FUSENode, version: UInt64) -> Bool {
+  package func hasPagesOfSingleVersion(of node: FUSENode, version: VersionStamp) -> Bool {
     if case .version(version, _)? = self.nodes[node]?.pages { true } else { false }
   }
 
   /// Whether the kernel has been given a whole file, and no contents of other versions.
-  package func hasAllPages(of node: FUSENode, version: UInt64, byteCount: UInt64) -> Bool {
+  package func hasAllPages(of node: FUSENode, version: VersionStamp, byteCount: UInt64) -> Bool {
     if case .version(version, let known)? = self.nodes[node]?.pages { known >= byteCount } else { false }
   }
 
@@ -317,7 +343,9 @@ package struct NodeTable: Sendable {
   }
 
   /// Notes that the kernel was given contents of one version; nil for contents that a program has written.
-  package mutating func recordCachedContents(_ version: UInt64?, _ range: Range<UInt64> = 0..<0, of node: FUSENode) {
+  package mutating func recordCachedContents(
+    _ version: VersionStamp?, _ range: Range<UInt64> = 0..<0, of node: FUSENode
+  ) {
     guard let version, !self.hasPages(of: node) || self.hasPagesOfSingleVersion(of: node, version: version) else {
       self.nodes[node]?.pages = .mixed
       return
@@ -342,7 +370,7 @@ package struct NodeTable: Sendable {
   }
 
   /// Whether programs may see contents of another version, including pages that the kernel is still dropping.
-  func mayHavePages(of node: FUSENode, otherThan version: UInt64) -> Bool {
+  func mayHavePages(of node: FUSENode, otherThan version: VersionStamp) -> Bool {
     if let drops = self.nodes[node]?.pageDrops, drops.completed < drops.begun { return true }
     return self.hasPages(of: node) && !self.hasPagesOfSingleVersion(of: node, version: version)
   }
@@ -357,7 +385,7 @@ package struct NodeTable: Sendable {
   private mutating func freeIfUnused(_ node: FUSENode) {
     guard let unused = self.nodes[node], unused.lookupCount == 0, unused.childCount == 0 else { return }
     self.nodes[node] = nil
-    self.nodesByFile[unused.file] = nil
+    if self.nodesByFile[unused.file] == node { self.nodesByFile[unused.file] = nil }
     for place in unused.knownNames { self.forgetName(place) }
   }
 }

@@ -47,6 +47,7 @@ package final class OfflineFile<Live: DomainFile>: DomainFile {
   /// Whether the copy must not replace this file.
   var requiresLiveFile: Bool { self.writes || self.usesLocks.load(ordering: .relaxed) }
 
+  package var isOfflineCopy: Bool { self.live == nil }
   package var isLost: Bool { self.live?.isLost ?? self.reachability.isReachable }
 
   private static var reopenRequiredError: BlocktreeError {

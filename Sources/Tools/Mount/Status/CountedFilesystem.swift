@@ -50,10 +50,8 @@ package final class CountedFilesystem<Tree: DomainTree>: FUSEFilesystem {
         guard request.uid == self.mountingUserID else { return .failed(EPERM) }
         if asksForStatus { return self.statusAttributeReply }
         return await self.filesystem.withProgressTracking(request) {
-          await self.filesystem.waitForAllWrites()
-          guard let changes = self.filesystem.tree.deferredChanges else { return .bytes([]) }
-          do { try await changes.storeAll() } catch { return .failed(EIO) }
-          return .bytes(changes.withLosses { $0.hasEverFailed } ? [1] : [])
+          do { try await self.filesystem.storeEverything() } catch { return .failed(EIO) }
+          return .bytes(self.filesystem.lostWrites.with { $0.hasEverFailed } ? [1] : [])
         }
       }
     }

@@ -19,7 +19,7 @@ extension MountStatus {
 
   /// Returns when all earlier writes of programs to a mount are stored or have failed.
   ///
-  /// - Returns: false if a deferred change has failed since mounting.
+  /// - Returns: false if a delayed change has failed since mounting.
   /// - Throws: the errors of ``ask(_:)``; EIO if this takes too long.
   @discardableResult
   package static func waitUntilStored(_ folder: String) throws(MountErrno) -> Bool {

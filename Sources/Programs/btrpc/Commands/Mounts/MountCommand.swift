@@ -56,11 +56,12 @@ struct MountCommand: AsyncParsableCommand {
       disk.
 
       With --async, closing a file does not wait: its data is stored within about a second, in the order in which it \
-      was written. fsync still waits. If storing fails after a file was closed, only the log has the error.
+      was written. fsync still waits. If storing fails after a file was closed, 'sync <folder>' reports it, and \
+      the program that wrote the file can no longer remove or replace other files.
 
       --defer is --async for names, too: new small files are stored within about a second, many in one step. Other \
       machines see them that late, so O_EXCL does not exclude their programs. If two machines create the same name, \
-      the later file is stored as <name>.conflict-<number>. 'sync <folder>' waits, and reports failures.
+      the later file is stored as <name>.conflict-<number>.
 
       With --sealed, names and contents are fetched sealed, and verified and decrypted on this machine, with the key \
       that 'btrpc grant --key' gave you for the directory or one above it: no process decrypts them. The folder is \

@@ -61,7 +61,7 @@ struct UmountCommand: AsyncParsableCommand {
 
   /// Waits until a mount with `--async` has stored the contents of closed files.
   ///
-  /// - Returns: false if a mount with `--defer` has a failure to report.
+  /// - Returns: false if the mount has a failure to report.
   private static func waitUntilStored(_ folder: String) throws -> Bool {
     do { return try MountStatus.waitUntilStored(folder) } catch {
       // Ignore other errors: other filesystems and mounts of earlier releases cannot answer, and a process that has

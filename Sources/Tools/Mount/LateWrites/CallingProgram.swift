@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import Glibc
+
+/// A process of this machine, with all its threads. Threads that the mount cannot see count as one program.
+struct CallingProgram: Hashable, Sendable {
+  private let process: UInt32
+  /// Distinguishes processes that get the same id.
+  private let startTime: UInt64
+
+  /// - Parameter thread: must be waiting for an answer. While a thread starts another program, reading its `stat` can
+  ///   wait for this mount.
+  init(thread: UInt32) {
+    var (process, stat): (UInt32, Stat?) = (thread, Stat(of: thread))
+    if stat?.isMainThread == false {
+      let line: ArraySlice<UInt8>? = Self.read("status", of: thread).split(separator: UInt8(ascii: "\n"))
+        .first { $0.starts(with: "Tgid:\t".utf8) }
+      process = line.flatMap { UInt32(String(decoding: $0.dropFirst(6), as: UTF8.self)) } ?? thread
+      stat = Stat(of: process)
+    }
+    (self.process, self.startTime) = (process, stat?.startTime ?? 0)
+  }
+
+  var hasEnded: Bool { self.process != 0 && kill(pid_t(clamping: self.process), 0) != 0 && errno == ESRCH }
+
+  /// Whether a thread runs `sync -f`.
+  static func syncsFilesystem(_ thread: UInt32) -> Bool {
+    Self.read("comm", of: thread).elementsEqual("sync\n".utf8)
+      && Self.read("cmdline", of: thread).split(separator: 0).contains {
+        $0.elementsEqual("-f".utf8) || $0.starts(with: "--f".utf8)
+      }
+  }
+
+  /// See proc_pid_stat(5).
+  private struct Stat {
+    let startTime: UInt64?
+    let isMainThread: Bool
+
+    init?(of thread: UInt32) {
+      let text: [UInt8] = CallingProgram.read("stat", of: thread)
+      guard let nameEnd = text.lastIndex(of: UInt8(ascii: ")")) else { return nil }
+      // These begin with the second field.
+      let fields: [ArraySlice<UInt8>] = text[nameEnd...].split(separator: UInt8(ascii: " "))
+      guard fields.count > 36 else { return nil }
+      self.startTime = UInt64(String(decoding: fields[20], as: UTF8.self))
+      // Other threads have no exit signal.
+      self.isMainThread = !fields[36].elementsEqual("-1".utf8)
+    }
+  }
+
+  /// The beginning of a file in `/proc`; empty if it cannot be read.
+  private static func read(_ name: String, of thread: UInt32) -> [UInt8] {
+    let file: Int32 = open("/proc/\(thread)/\(name)", O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return [] }
+    defer { close(file) }
+    return [UInt8](unsafeUninitializedCapacity: 4_096) { $1 = max(0, Glibc.read(file, $0.baseAddress, $0.count)) }
+  }
+}
+
+extension Set<CallingProgram> {
+  /// Inserts a program. Ended programs are dropped regularly, so the number of processes limits the set.
+  mutating func add(_ program: CallingProgram) {
+    if self.insert(program).inserted, self.count % 256 == 0 { self = self.filter { !$0.hasEnded } }
+  }
+}

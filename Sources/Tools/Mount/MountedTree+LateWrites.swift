@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import FUSE
+private import Glibc
+private import Synchronization
+
+extension MountedTree {
+  /// Returns when all earlier writes and deferred changes are stored or have failed.
+  func storeEverything() async throws {
+    await self.waitForAllWrites()
+    try await self.tree.deferredChanges?.storeAll()
+  }
+
+  /// Identifies a caller only if that can matter. Throws if the caller no longer waits.
+  func programIfWritesWereLost(_ thread: UInt32) throws -> CallingProgram? {
+    try Task.checkCancellation()
+    return self.lostWrites.with { $0.isEmpty } ? nil : CallingProgram(thread: thread)
+  }
+
+  /// Notes that a program relies on the writes through an opening.
+  ///
+  /// - Parameter write: nil if the program opens the file.
+  func recordWriter(_ thread: UInt32, of handle: FUSEHandle, _ write: FUSEWrite? = nil) {
+    guard self.options.closesBeforeStoring, !Task.isCancelled, let opening = try? self.opening(handle),
+      let file = self.state.withLock({ $0.nodes.file(opening.file.node) }),
+      let program = opening.writers?.add(thread: thread)
+    else { return }
+    self.lostWrites.with { losses in
+      losses.recordWriter(program)
+      guard let write, write.flags & O_APPEND == 0 else { return }
+      losses.recordChange(of: Self.range(of: write.bytes, at: write.offset), in: file, by: program)
+    }
+  }
+
+  private static func range(of bytes: [UInt8], at offset: UInt64) -> Range<UInt64> {
+    offset..<offset + min(UInt64(bytes.count), .max - offset)
+  }
+
+  /// Extends `store` for writes whose program may not wait for them: retries during outages, and records failures.
+  func storingLate(
+    _ file: FileID, _ node: FUSENode, _ writers: FileWriters, _ store: @escaping WriteQueue.Store
+  ) -> WriteQueue.Store {
+    { bytes, change, former in
+      do { try await self.outageRetry.run { _ in try await store(bytes, change, former) } } catch {
+        if former != nil, (error as? BlocktreeError)?.reason == .outOfOrder { throw error }
+        let name: EntryName? = self.state.withLock { $0.nodes.entryName(of: node) }
+        let place: PathAndFileID? = try? name.map { try self.path(of: $0) } ?? self.path(of: node)
+        self.lostWrites.with {
+          $0.record(
+            MountErrno(late: error), of: file, at: place,
+            leaving: .incomplete(bytes.offset.map { Self.range(of: bytes.bytes, at: $0) }),
+            writers: writers.programs)
+        }
+        throw error
+      }
+    }
+  }
+}

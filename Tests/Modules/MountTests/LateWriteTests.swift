@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import FUSE
+import Glibc
+import TestSupport
+import Testing
+import Trust
+
+@testable import BlocktreeClient
+@testable import Mount
+
+@Suite("Writes that fail after the mount has accepted them")
+struct LateWriteTests {
+  private static let full = MountErrno(ENOSPC)
+
+  @Test(
+    "The writer is refused until it writes the file again, whatever other programs do",
+    arguments: MountUser.Mode.allCases)
+  func refusal(mode: MountUser.Mode) async throws {
+    try await MountUser.run(mode) { user in
+      user.refuse("large")
+      try await user.ask(.mkdir(name: "d", mode: 0o755))
+      try await user.write("text", to: "source")
+      try await user.write("large", to: "result")
+      try await user.other(1).ask(.unlink(name: "result"))
+      #expect(user.domain.count("create") == (mode == .deferring ? 1 : 0))
+      await #expect(throws: Self.full) { try await user.other(2).sync() }
+      try await user.other(3).sync()
+      await #expect(throws: Self.full) { try await user.remove("source") }
+      await #expect(throws: Self.full) { try await user.ask(.rmdir(name: "d")) }
+      try await user.write("small", to: "result")
+      try await user.remove("source")
+      #expect(user.stored("result") == "small")
+    }
+  }
+
+  @Test("The writer can remove each of its failed files", arguments: MountUser.Mode.allCases)
+  func cleaning(mode: MountUser.Mode) async throws {
+    try await MountUser.run(mode) { user in
+      user.refuse("large")
+      for (name, text) in [("source", "text"), ("a", "large"), ("b", "large")] { try await user.write(text, to: name) }
+      for name: [UInt8] in ["a", "b", "source"] { try await user.ask(.unlink(name: name)) }
+      try await user.sync()
+    }
+  }
+
+  @Test("Closed files survive an outage, and a lost answer is no collision")
+  func outage() async throws {
+    try await MountUser.run(.deferring) { user in
+      user.domain.fail("file.write", BlocktreeError(code: .deadlineExceeded, message: "for a test"))
+      user.domain.loseAnswer(of: "create")
+      for name in ["a", "b"] { try await user.write(name, to: name) }
+      try await user.sync()
+      #expect(user.stored("a") == "a" && user.stored("b") == "b" && user.domain.count("create") == 2)
+    }
+  }
+
+  @Test("Opening a directory stores its attributes, so that they do not change while it is read")
+  func directory() async throws {
+    try await MountUser.run(.deferring) { user in
+      try await user.ask(.mkdir(name: "d", mode: 0o700))
+      var change = FUSEAttributeChange()
+      change.mode = 0o755
+      try await user.ask(.setattr(change), in: user.find("d"))
+      try await user.ask(.opendir(flags: O_DIRECTORY), in: user.find("d"))
+      #expect(try user.domain.info("/d").mode == 0o755)
+    }
+  }
+
+  @Test("In a default mount, a source stays until the program knows the result of its buffered writes")
+  func openFile() async throws {
+    try await Mounted.run { mount in
+      _ = try await mount.create("source", O_WRONLY)
+      let node = try await mount.create("result", O_WRONLY).node
+      guard case .opened(let opened) = await mount.ask(.open(flags: O_WRONLY, clearsSetID: false), in: node, by: 7)
+      else { throw TestError("open") }
+      mount.tree.fail("file.write", MemoryDomain.error(.resourceExhausted, .noSpace))
+      try await mount.write(.init(node: node, handle: opened.handle, flags: O_WRONLY, options: []), "text", at: 0)
+      #expect(await mount.ask(.unlink(name: "source"), by: 7) == .failed(ENOSPC))
+      #expect(await mount.ask(.flush(opened.handle, .init(rawValue: 1)), in: node) == .failed(ENOSPC))
+      #expect(await mount.ask(.unlink(name: "source"), by: 7) == .done)
+    }
+  }
+
+  @Test("A loss follows renames, a sync further up does not use it up, and the limit forgets none")
+  func places() throws {
+    func place(_ path: String) throws -> PathAndFileID { PathAndFileID(try TreePath(parsing: path)) }
+    var losses = LostWrites()
+    func lose(_ number: Int, by writers: Set<CallingProgram> = []) throws {
+      let id = FileID(generation: 1, inode: UInt64(number))
+      losses.record(Self.full, of: id, at: try place("/a/f"), leaving: .nameless, writers: writers)
+    }
+    try lose(1)
+    try losses.recordRename(place("/a").path, to: place("/b"), exchanges: false)
+    let reports = try ["/a", "/", "/b", "/b", "/"].enumerated().map {
+      losses.report(below: try place($1), to: CallingProgram(thread: 1 << 30 + UInt32($0))) != nil
+    }
+    #expect(reports == [false, true, true, false, false])
+    let writer = CallingProgram(thread: 0)
+    for number in 1...LostWrites.countMax { try lose(number) }
+    try lose(LostWrites.countMax + 1, by: [writer])
+    #expect(losses.failure(ofDiscarding: nil, by: writer) == Self.full)
+  }
+
+  @Test("The threads of a process are one program")
+  func threads() throws {
+    let thread = try #require(ProcessArguments.readLink("/proc/thread-self")?.split(separator: "/").last)
+    let program = CallingProgram(thread: try #require(UInt32(thread)))
+    #expect(program == CallingProgram(thread: UInt32(getpid())) && program != CallingProgram(thread: UInt32(getppid())))
+  }
+}
