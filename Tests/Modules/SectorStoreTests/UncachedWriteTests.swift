@@ -8,6 +8,21 @@ import Testing
 
 @Suite("Writes past the page cache")
 struct UncachedWriteTests {
+  @Test("Only ext4 and XFS get direct writes", arguments: ["/dev/shm", NSTemporaryDirectory()])
+  func filesystems(_ directory: String) throws {
+    let path = "\(directory)/blocktree-\(UUID())"
+    try Data().write(to: URL(filePath: path))
+    defer { unlink(path) }
+    func device(_ path: String) -> dev_t? {
+      var status = stat()
+      return stat(path, &status) == 0 ? status.st_dev : nil
+    }
+    let tested = try String(contentsOfFile: "/proc/mounts", encoding: .utf8).split(separator: "\n")
+      .map { $0.split(separator: " ").map(String.init) }.filter { ["ext2", "ext3", "ext4", "xfs"].contains($0[2]) }
+    #expect(
+      (UncachedFile(path) != nil) == (tested.contains { device($0[1]) == device(path) } && getpagesize() == 4_096))
+  }
+
   @Test("Reads see a long run across two files, and its unsynced neighbours")
   func coherence() throws {
     let scratch = try Scratch()

@@ -2,6 +2,12 @@
 
 internal import Glibc
 
+/// `statfs`, which the Glibc module does not declare.
+private let statFilesystem: (@convention(c) (UnsafePointer<CChar>, UnsafeMutablePointer<CLong>) -> CInt)? = {
+  typealias Function = @convention(c) (UnsafePointer<CChar>, UnsafeMutablePointer<CLong>) -> CInt
+  return dlsym(nil, "statfs").map { unsafeBitCast($0, to: Function.self) }
+}()
+
 /// A file of this host that is written with direct I/O. For long runs of bytes, filling the page cache takes more
 /// processor time than the write itself.
 package final class UncachedFile: Sendable {
@@ -11,15 +17,26 @@ package final class UncachedFile: Sendable {
   private static let alignment: Int = 4_096
   private static let bufferBytesMax: Int = 2 << 20
 
-  /// Nil if the filesystem has no direct I/O, or if cached and direct writes of different blocks could share a page.
+  /// EXT4_SUPER_MAGIC and XFS_SUPER_MAGIC of <linux/magic.h>. Only these were tested with power cuts.
+  private static let testedFilesystemTypes: Set<CLong> = [0xEF53, 0x5846_5342]
+
+  /// Nil unless the filesystem is ext4 or XFS, and a page has the size of the smallest block.
   init?(_ path: String) {
-    guard getpagesize() == Self.alignment else { return nil }
+    guard getpagesize() == Self.alignment, let type = Self.filesystemType(of: path),
+      Self.testedFilesystemTypes.contains(type)
+    else { return nil }
     let descriptor: CInt = Glibc.open(path, O_WRONLY | O_CLOEXEC | __O_DIRECT)
     guard descriptor >= 0 else { return nil }
     self.descriptor = descriptor
   }
 
   deinit { close(self.descriptor) }
+
+  private static func filesystemType(of path: String) -> CLong? {
+    // `struct statfs` has 15 words, and begins with the type.
+    var status: [CLong] = Array(repeating: 0, count: 32)
+    return statFilesystem?(path, &status) == 0 ? status[0] : nil
+  }
 
   /// Writes bytes, which are durable after the next sync of the file. No other thread may write the file meanwhile.
   ///

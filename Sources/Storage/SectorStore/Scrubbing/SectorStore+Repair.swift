@@ -102,9 +102,11 @@ extension SectorStore {
       }
       if files.damagedPositions([pointer]).isEmpty { return .unneeded }
       guard let place = files.locationWithRemainingSlots(of: slot) else { return .failed }
-      do throws(FileError) { try place.file.writeAll(bytes, at: place.offset) } catch {
-        return error == .noSpace ? .waits : .failed
+      // A cached write must not run beside a direct one: both can touch the same large page of the cache.
+      let written: Result<Void, FileError> = try self.runOnWriterThread { _ in
+        Result { () throws(FileError) in try place.file.writeAll(bytes, at: place.offset) }
       }
+      if case .failure(let error) = written { return error == .noSpace ? .waits : .failed }
       do throws(FileError) { try place.file.sync() } catch {
         // Stop the store: the sync may have covered acknowledged changes, and the system does not report the error
         // again.
