@@ -50,9 +50,10 @@ def catch_up(cluster: Cluster, missed_mib: int, column: Column) -> None:
     absent.stop()
     missed = make_tree(cluster.top / "missed", MISSED_FILES, missed_mib * MIB // MISSED_FILES)
     cluster.btrpc("put", "-r", missed, "/missed")
-    # A restart drops the log entries that the absent member needs.
+    # Without `closing-state`, a restart drops the log entries that the absent member needs.
     for member in others:
         member.stop()
+        (member.store / "closing-state").unlink(missing_ok=True)
     for member in others:
         member.start()
     wait_until("two members serve", lambda: cluster.btrpc("stat", "/missed"))

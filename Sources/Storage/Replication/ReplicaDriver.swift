@@ -119,14 +119,15 @@ package final class ReplicaDriver: Sendable {
     store: SectorStore, log: RecoveredLog, configuration: ReplicaConfiguration, transport: any ReplicaTransport
   ) throws {
     var entries: [EntryHeader] = []
-    for (offset, header) in log.unappliedEntries.enumerated() {
+    let compacted: UInt64 = log.applied.rawValue - UInt64(log.retainedEntries.count)
+    for (offset, header) in (log.retainedEntries + log.unappliedEntries).enumerated() {
       let kind: EntryHeader.Kind
       switch header.kind {
       case .change: kind = .command
       case .noop: kind = .noop
       case .membership(let bytes):
         guard let membership = Membership(bytes: bytes) else {
-          throw StoreError.damaged(.logEntry(StoreLogIndex(log.applied.rawValue + 1 + UInt64(offset))))
+          throw StoreError.damaged(.logEntry(StoreLogIndex(compacted + 1 + UInt64(offset))))
         }
         kind = .membership(membership)
       }
@@ -136,12 +137,12 @@ package final class ReplicaDriver: Sendable {
       throw StoreError.damaged(.fact("membership"))
     }
     let snapshot = SnapshotMetadata(
-      position: LogPosition(index: Raft.LogIndex(log.applied.rawValue), term: Term(log.appliedTerm)),
+      position: LogPosition(index: Raft.LogIndex(compacted), term: Term(log.termBeforeRetainedEntries)),
       membership: membership, membershipIndex: Raft.LogIndex(stored.index.rawValue))
     let restored = PersistentState(
       hardState: HardState(term: Term(log.hardState.term), vote: log.hardState.vote.map { MemberID($0) }),
       snapshot: snapshot, firstIndex: snapshot.position.index.next, entries: entries,
-      applied: snapshot.position.index)
+      applied: Raft.LogIndex(log.applied.rawValue))
     self.store = store
     self.member = configuration.member
     self.transport = transport

@@ -2,7 +2,7 @@
 
 internal import Synchronization
 
-/// The header of an entry that is in the log and not applied yet.
+/// The header of an entry that is in the log.
 package struct LogEntryHeader: Hashable, Sendable {
   package enum Kind: Hashable, Sendable {
     case change
@@ -25,12 +25,24 @@ package struct RecoveredLog: Hashable, Sendable {
   package let appliedTerm: UInt64
   /// The entries after `applied`, without gaps.
   package let unappliedEntries: [LogEntryHeader]
+  /// The entries through `applied` that other members can still get. They do not change the membership.
+  package private(set) var retainedEntries: [LogEntryHeader] = []
+  /// The term of the entry before `retainedEntries`; `appliedTerm` if there are none.
+  package private(set) var termBeforeRetainedEntries: UInt64
 
   package init(hardState: LogTermAndVote, applied: LogIndex, appliedTerm: UInt64, entries: [LogEntryHeader]) {
     self.hardState = hardState
     self.applied = applied
     self.appliedTerm = appliedTerm
     self.unappliedEntries = entries
+    self.termBeforeRetainedEntries = appliedTerm
+  }
+
+  func preceded(by retained: RetainedLog) -> RecoveredLog {
+    guard !retained.headers.isEmpty else { return self }
+    var log: RecoveredLog = self
+    (log.retainedEntries, log.termBeforeRetainedEntries) = (retained.headers, retained.precedingTerm)
+    return log
   }
 }
 

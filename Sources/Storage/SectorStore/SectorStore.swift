@@ -86,6 +86,15 @@ package final class SectorStore: Sendable {
     (try? files.list(directory).contains(StoreHeader.fileName)) == true
   }
 
+  /// The name of the file whose presence makes a directory a store.
+  package static var headerName: String { StoreHeader.fileName }
+
+  /// Whether a name in a store's directory belongs to the store, and is not its header.
+  package static func isContentName(_ name: String) -> Bool {
+    ["log", "data", "lock", ClosingState.fileName, StoreHeader.fileName + ".new"].contains(name)
+      || name.hasPrefix("index.sqlite") || name.hasPrefix(DiskReserve.prefix)
+  }
+
   /// Opens the store in this directory and recovers its durable state.
   ///
   /// - Parameters:
@@ -232,11 +241,13 @@ package final class SectorStore: Sendable {
     let stamp = ClosingState.Stamp(
       appliedIndex: applied.index, appliedTerm: applied.term, logChecksum: log.previousChecksum,
       sectorCapacity: self.sectors.totalSlotCount, nodeCapacity: self.nodes.totalSlotCount)
-    try writer.recover(from: ClosingState.take(from: directory, stamp, files: reserve.files), appliesLog: appliesLog)
+    let retained: RetainedLog = try writer.recover(
+      from: ClosingState.take(from: directory, stamp, files: reserve.files), appliesLog: appliesLog)
     let (index, term) = live.state.withLock { ($0.appliedIndex, $0.appliedTerm) }
     self.recovered = RecoveredLog(
       hardState: log.hardState, applied: index, appliedTerm: term,
-      entries: self.applier.state.withLock { $0.unappliedHeaders })
+      entries: self.applier.state.withLock { $0.unappliedHeaders }
+    ).preceded(by: retained)
     self.writerBeforeStart = Mutex(writer)
   }
 
@@ -345,13 +356,13 @@ package final class SectorStore: Sendable {
     self.checkpoints.wakeAll()
     self.checkpoints.wait { $0.isThreadRunning ? nil : () }
     self.backgroundFlusher.stop()
-    // Wait for repairs that still write to a slot: the next user of the directory may use that slot for another block.
+    // Wait for repairs that still use the data files.
     self.readers.finishJobsAndStop()
     if var writer = self.writerAfterEnd.withLock({ $0.take() }), phase == .closing, failure == nil,
       case .success = result
     {
-      // Opening reads all segments, but never uses the entries that the index has. A failure here only costs time.
-      let covered = self.live.state.withLock { $0.checkpointIndex }
+      // Opening reads all segments, so keep only those that other members may need. A failure only costs time.
+      let covered = self.live.state.withLock { $0.entriesKeptAtCloseAfter }
       _ = try? writer.log.recycle(through: covered)
       ClosingState.save(self, writer)
     }

@@ -90,6 +90,36 @@ struct CatchUpTests {
     #expect(group.network.largestAppend <= 1 << 20)
   }
 
+  @Test("After orderly restarts, a follower gets entries whose blocks were replaced, and no snapshot")
+  func orderlyRestarts() async throws {
+    var settings = TestMember.Settings()
+    settings.store = { $0.retainedEntriesMin = 100 }
+    let group = try await ReplicaGroup(3, settings)
+    defer { group.stop() }
+    let away = try #require(group.others(than: try await group.leader()).first)
+    let others = group.others(than: away)
+    try await away.stopInOrder()
+    for version in UInt64(1)...6 {
+      // Too large for the log, so only the slots have these bytes.
+      var change = put(1, version)
+      let bytes = [UInt8](repeating: UInt8(version), count: 128 << 10)
+      change.blocks = [BlockRangeWrite(inode: 1, level: 0, index: 0, bytes: bytes, blockSize: 4_096)]
+      try await group.commit(change, of: others)
+      guard version % 2 == 0 else { continue }
+      for member in others { try await member.stopInOrder() }
+      for member in others { try member.start() }
+    }
+    let last = try await group.commit(put(2, 1), of: others)
+    try away.start()
+    var snapshotCount = 0
+    try await eventually("the follower has caught up") {
+      snapshotCount += try await group.serveSnapshots()
+      return try away.alive().store.appliedIndex >= last
+    }
+    #expect(snapshotCount == 0)
+    try await group.expectEqual()
+  }
+
   @Test("A follower that needs dropped entries requests a snapshot, then continues after it")
   func snapshot() async throws {
     let group = try await ReplicaGroup(3)

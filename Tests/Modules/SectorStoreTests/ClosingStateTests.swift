@@ -28,6 +28,7 @@ struct ClosingStateTests {
       if number % 10 == 0, let inode = maker.model.files.keys.min() { held.append(try bench.store.pin(inode)) }
       if number == 30 { held.append(try await bench.store.snapshot()) }
     }
+    bench.store.setRetainsEntries(false)
     try await bench.store.close()
     withExtendedLifetime(held) {}
     #expect(bench.disk.names(Bench.directory + "/log").count { $0.hasSuffix(".log") } == 1)

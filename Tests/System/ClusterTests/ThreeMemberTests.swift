@@ -62,8 +62,9 @@ struct ThreeMemberTests {
       await cluster.kill(behind)
       _ = try await cluster.btrpc("mkdir", "/missed")
       await cluster.kill(lost)
-      // After a clean stop, the log no longer has the entries that the other member lacks.
+      // Without this file, the leader cannot send the entries that its last checkpoint covers.
       try await cluster.stop(leader)
+      try FileManager.default.removeItem(atPath: "\(cluster.directory(leader))/generation-1/closing-state")
       let discard = ["discard-store", "--dir", cluster.directory(lost)]
       let store = "\(cluster.directory(lost))/generation-1"
       let refusal = try await Program.run("btnode", discard)

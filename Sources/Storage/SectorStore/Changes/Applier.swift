@@ -84,17 +84,8 @@ struct Applier: Sendable {
   /// Headers of the entries that are in the log and not applied yet.
   var unappliedHeaders: [LogEntryHeader] {
     self.unappliedEntries[self.unappliedStart...].map { entry in
-      switch entry.content {
-      case .change(let body):
-        LogEntryHeader(term: entry.term, kind: .change, changeByteCount: entry.logBytes + self.blockBytes(body))
-      case .noop: LogEntryHeader(term: entry.term, kind: .noop, changeByteCount: 0)
-      case .membership(let bytes): LogEntryHeader(term: entry.term, kind: .membership(bytes), changeByteCount: 0)
-      }
+      entry.content.header(term: entry.term, logBytes: entry.logBytes, self.configuration)
     }
-  }
-
-  private func blockBytes(_ body: LoggedChange) -> Int {
-    body.blocks.reduce(0) { $0 + $1.checksums.count * self.configuration.blockSize(level: $1.level) }
   }
 
   // MARK: Applying

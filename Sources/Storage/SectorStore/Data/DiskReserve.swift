@@ -16,7 +16,7 @@ final class DiskReserve: Sendable {
   /// The number of existing parts, readable without waiting for the lock.
   private let existingPartCount: Atomic<Int>
 
-  private static let prefix = "reserve-"
+  static let prefix = "reserve-"
   private static let partCountMax = 4
 
   /// Finds the existing parts; does not allocate any.

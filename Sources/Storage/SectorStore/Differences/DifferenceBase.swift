@@ -14,6 +14,8 @@ package struct DifferenceBase: Sendable {
 
   package init(_ store: SectorStore) async throws(StoreError) {
     self.store = store
+    // The import may need this space, and the new store begins with an empty log anyway.
+    store.live.state.withLock { $0.releaseSlotsRetainedForMembers() }
     self.snapshot = try await store.snapshot()
     let damage = store.knownDamage
     self.hasUnlistedDamage = damage.omittedCount > 0

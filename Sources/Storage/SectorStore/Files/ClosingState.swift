@@ -4,16 +4,22 @@ internal import Synchronization
 
 /// The file that an orderly close leaves, so that the next opening need not read the block map.
 ///
-/// Its contents can be derived from the index. So the file is not synced, and is ignored unless it is intact and has
+/// A store is complete without it. So the file is not synced, and is ignored unless it is intact and has
 /// the store's present stamp. Any release that writes to the log or the index changes the stamp.
 struct ClosingState: Sendable {
   /// The slots to which the block map refers.
   var sectorPool: SlotPool
   var nodePool: SlotPool
   let marks: DirectoryMarks
+  /// The applied entries after this one still have their blocks; nil if none was kept for other members.
+  var entriesRetainedAfter: LogIndex?
 
   static let fileName: String = "closing-state"
-  private static let version: UInt32 = 1
+
+  private enum Version: UInt32 {
+    case plain = 1
+    case withRetainedEntries = 2
+  }
 
   /// Identifies one state of one store.
   struct Stamp: Sendable {
@@ -26,7 +32,6 @@ struct ClosingState: Sendable {
 
     fileprivate var bytes: [UInt8] {
       var writer = ByteWriter()
-      writer.append(ClosingState.version)
       for number in [self.appliedIndex.rawValue, self.appliedTerm, self.logChecksum] { writer.append(number) }
       for capacity in [self.sectorCapacity, self.nodeCapacity] { writer.append(UInt64(capacity)) }
       return writer.bytes
@@ -34,7 +39,10 @@ struct ClosingState: Sendable {
   }
 
   func encoded(_ stamp: Stamp) -> [UInt8] {
-    var writer = ByteWriter(bytes: stamp.bytes)
+    var writer = ByteWriter()
+    writer.append((self.entriesRetainedAfter == nil ? Version.plain : .withRetainedEntries).rawValue)
+    writer.bytes += stamp.bytes
+    if let index = self.entriesRetainedAfter { writer.append(index.rawValue) }
     self.sectorPool.encode(to: &writer)
     self.nodePool.encode(to: &writer)
     self.marks.encode(to: &writer)
@@ -46,12 +54,15 @@ struct ClosingState: Sendable {
   static func decoded(_ bytes: [UInt8], _ stamp: Stamp) throws(ByteReader.Malformed) -> ClosingState {
     let body: ArraySlice<UInt8> = bytes.dropLast(8)
     var (reader, end) = (ByteReader(body), ByteReader(bytes.suffix(8)))
-    guard try reader.readRaw(stamp.bytes.count) == stamp.bytes,
+    guard let version = Version(rawValue: try reader.read(UInt32.self)),
+      try reader.readRaw(stamp.bytes.count) == stamp.bytes,
       try end.read(UInt64.self) == body.withUnsafeBytes({ Checksum.of($0) })
     else { throw ByteReader.Malformed() }
+    let retainedAfter: LogIndex? = version == .plain ? nil : LogIndex(try reader.read(UInt64.self))
     return ClosingState(
       sectorPool: try SlotPool(capacity: stamp.sectorCapacity, from: &reader),
-      nodePool: try SlotPool(capacity: stamp.nodeCapacity, from: &reader), marks: try DirectoryMarks(from: &reader))
+      nodePool: try SlotPool(capacity: stamp.nodeCapacity, from: &reader), marks: try DirectoryMarks(from: &reader),
+      entriesRetainedAfter: retainedAfter)
   }
 
   /// Reads and removes the file. Nil if the block map must be read instead.
@@ -74,6 +85,7 @@ struct ClosingState: Sendable {
     // Removing truncated groups changes the map, but not the stamp.
     guard state.isCheckpointed, !state.hasTruncations else { return }
     var saved = ClosingState(sectorPool: writer.sectorPool, nodePool: writer.nodePool, marks: state.directoryMarks)
+    if state.entriesKeptAtCloseAfter < state.appliedIndex { saved.entriesRetainedAfter = state.entriesKeptAtCloseAfter }
     for slots in state.unmappedSlots + [unapplied] {
       saved.sectorPool.release(slots.sectors)
       saved.nodePool.release(slots.nodes)

@@ -610,6 +610,18 @@ struct AppliedState: Sendable {
     return nil
   }
 
+  /// Entries after this one stay readable through an orderly close.
+  var entriesKeptAtCloseAfter: LogIndex {
+    self.retainsEntriesForMembers ? self.entriesReadableAfter : self.checkpointIndex
+  }
+
+  /// Makes the entries before the checkpoint readable again, when the store is opened.
+  mutating func restore(_ retained: RetainedLog, supersededSlots: SlotNumbers) {
+    self.retainsEntriesForMembers = true
+    self.entriesReadableAfter = LogIndex(self.checkpointIndex.rawValue - UInt64(retained.headers.count))
+    self.retainForMembers(supersededSlots, logBytes: retained.logBytes)
+  }
+
   /// Notes slots to which only entries through the present checkpoint refer, and the size of more of these entries.
   private mutating func retainForMembers(_ slots: SlotNumbers, logBytes: Int) {
     let last = self.checkpointedEntriesRetainedForMembers.count - 1

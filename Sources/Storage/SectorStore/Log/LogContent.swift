@@ -42,6 +42,16 @@ enum LogContent: Sendable {
     }
   }
 
+  func header(term: UInt64, logBytes: Int, _ configuration: StoreConfiguration) -> LogEntryHeader {
+    switch self {
+    case .change(let body):
+      let blockBytes: Int = body.blocks.reduce(0) { $0 + $1.checksums.count * configuration.blockSize(level: $1.level) }
+      return LogEntryHeader(term: term, kind: .change, changeByteCount: logBytes + blockBytes)
+    case .noop: return LogEntryHeader(term: term, kind: .noop, changeByteCount: 0)
+    case .membership(let bytes): return LogEntryHeader(term: term, kind: .membership(bytes), changeByteCount: 0)
+    }
+  }
+
   /// The slots of the blocks.
   var blocks: [LoggedChange.BlockPlacement] {
     if case .change(let body) = self { body.blocks } else { [] }

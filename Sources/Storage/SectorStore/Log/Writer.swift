@@ -84,7 +84,8 @@ struct Writer: Sendable {
   /// Finds the used slots, and the log entries that the index does not have.
   ///
   /// - Parameter appliesLog: whether to apply these entries at once, which is right if the log has no owner.
-  mutating func recover(from saved: ClosingState?, appliesLog: Bool) throws(StoreError) {
+  /// - Returns: the applied entries that other members can still get.
+  mutating func recover(from saved: ClosingState?, appliesLog: Bool) throws(StoreError) -> RetainedLog {
     if let saved {
       (self.sectorPool, self.nodePool) = (saved.sectorPool, saved.nodePool)
       self.live.state.withLock { $0.directoryMarks = saved.marks }
@@ -111,6 +112,11 @@ struct Writer: Sendable {
       }
       index = index.next
     }
+    var retained: RetainedLog = RetainedLog()
+    if !appliesLog, let first = saved?.entriesRetainedAfter {
+      retained = RetainedLog(self.log, after: first, through: applied, self.configuration)
+      self.reserveSupersededSlots(of: retained)
+    }
     // Withdraw free slots that have no disk space. Only now is it known which slots are free.
     for level: UInt8 in [0, 1] {
       let files = self.files(level)
@@ -122,6 +128,21 @@ struct Writer: Sendable {
         }
       }
     }
+    return retained
+  }
+
+  private mutating func reserveSupersededSlots(of retained: RetainedLog) {
+    var slots: SlotNumbers = SlotNumbers()
+    for block in retained.blocks {
+      self.withSlotPool(block.level) { pool in
+        for run in block.runs {
+          for slot in run.first..<run.first + UInt64(run.count) where pool.markUsed(slot) {
+            slots.append(slot, level: block.level)
+          }
+        }
+      }
+    }
+    self.live.state.withLock { $0.restore(retained, supersededSlots: slots) }
   }
 
   private mutating func requeueLoggedEntry(_ entry: LogEntry) throws(StoreError) {

@@ -108,6 +108,13 @@ final class TestMember: Sendable {
     }
   }
 
+  func stopInOrder() async throws {
+    self.network.disconnect(self.id)
+    let life = try #require(self.current.withLock { $0.take() })
+    life.driver.stop()
+    try await life.store.close()
+  }
+
   /// Ends like a crash: of the process, or of the machine, which loses everything that was not synced.
   func kill(losesPower: Bool = false) {
     self.network.disconnect(self.id)
