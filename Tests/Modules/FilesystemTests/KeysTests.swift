@@ -978,6 +978,39 @@ struct KeyMeetingTests {
     }
   }
 
+  @Test("After trusted processes were retired, a removal reseals just what its principal could open", arguments: 0...2)
+  func afterKeysOnly(finishedEarlier: Int) async throws {
+    try await withBob { domain, filesystem, _ in
+      func runTasks() async throws {
+        let tasks = try filesystem.group.tasks.all().map { try TaskRecord(id: $0, bytes: $1) }
+        for task in tasks.sorted(by: { $0.started < $1.started }) {
+          #expect(try await filesystem.run(TaskProgress(task)) == "")
+          try await filesystem.setTask(task.id, [])
+        }
+      }
+      for name in ["/docs", "/other"] { try await filesystem.makeDirectory(name) }
+      for name in ["/docs/a", "/docs/moved", "/other/granted", "/other/closed"] {
+        try await filesystem.put(name, [UInt8](repeating: 7, count: 20_000))
+      }
+      for name in ["/docs", "/other/granted"] { try await filesystem.grantKey(name) }
+      try await filesystem.move("/docs/moved", to: "/other/moved")
+      for number in 0..<2 {
+        try await filesystem.add(domain.principal(.process, "/old\(number)", services: [.filesystem]))
+        try await filesystem.parts.removals.remove(
+          path("/old\(number)"), expecting: .file, keysOnly: true, filesystem.asOwner)
+        if number < finishedEarlier { try await runTasks() }
+      }
+      try await filesystem.parts.removals.remove(bob, expecting: .file, filesystem.asOwner)
+      try await runTasks()
+      for name in ["/docs", "/other/granted", "/other/moved"] {
+        #expect(try await !filesystem.isAnythingFormer(name), "\(name)")
+      }
+      #expect(try await filesystem.isAnythingFormer("/other/closed"))
+      _ = try await filesystem.run(filesystem.rekey(path("/"), filesystem.asOwner).task)
+      #expect(try await !filesystem.isAnythingFormer("/other"))
+    }
+  }
+
   @Test("A process removed from a delegated directory loses the directory's key")
   func removedBelow() async throws {
     try await DelegatedSite.with(before: { try await $0.put("/site/old", [3]) }) { site in

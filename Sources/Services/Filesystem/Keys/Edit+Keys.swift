@@ -24,6 +24,7 @@ extension Edit {
     }
     // Another process has replaced the key since it was read.
     guard content.keyEpoch == key.epoch else { throw .contended }
+    let former: ContentPart = content
     let isSetByHand = attributes.setsModificationTime(ofContentAt: content.version)
     do { try content.beginEpoch(from: key, to: next) } catch {
       guard error != .outOfRange else { throw .limitReached("key epochs") }
@@ -31,9 +32,8 @@ extension Edit {
     }
     // The content is unchanged, so it keeps its modification time.
     if isSetByHand { content.modified = attributes.explicitModificationTime }
-    let plainVersion = content.plainVersion
     content.version = draft.version
-    content.plainVersion = plainVersion
+    content.markAsResealed(from: former)
     content.actingFor = nil
     draft.content = content
     let readcaps = await self.filesystem.resealedReadcaps(attributes.readcaps.filter(isKept), of: file, sealing: next)
@@ -84,9 +84,11 @@ extension Edit {
   /// Replaces the key of an entry's inode, in all entries for that inode. The inode and all of its parent directories
   /// must belong to one generation.
   ///
-  /// - Parameter directory: must be open in this edit.
+  /// - Parameters:
+  ///   - directory: must be open in this edit.
+  ///   - mayKeepData: whether existing data may keep the former key, if ``KeysOnlyRotation`` covers all entries.
   mutating func rotateKey(
-    of entry: DirectoryEntry, in directory: InodeState, keeping isKept: (Readcap) -> Bool
+    of entry: DirectoryEntry, in directory: InodeState, mayKeepData: Bool, keeping isKept: (Readcap) -> Bool
   ) async throws(FilesystemError) {
     guard let key = entry.key, key.epoch < .max else { throw .limitReached("key epochs") }
     // If another cluster stores one of the entries, the key must be replaced from the directory there.
@@ -94,9 +96,32 @@ extension Edit {
     if let foreign = parents.first(where: { $0.generation != entry.fileID.generation }) {
       throw .keyStandsElsewhere(foreign)
     }
-    let next = FileKey.random(epoch: key.epoch + 1)
+    guard let record = try await self.originalRecord(entry.fileID) else { throw .contended }
+    let keysOnly: Bool = mayKeepData ? try await self.isKeysOnlyRotation(of: entry, in: directory, parents) : false
+    let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
     try await self.beginEpoch(of: entry.fileID, from: key, to: next, keeping: isKept)
     try await self.updateKeyInEntries(entry.fileID, key: next, in: directory, entry.name)
+  }
+
+  /// Whether ``KeysOnlyRotation`` covers an entry, and all other names of its inode.
+  private mutating func isKeysOnlyRotation(
+    of entry: DirectoryEntry, in directory: InodeState, _ parents: [FileID]
+  ) async throws(FilesystemError) -> Bool {
+    guard try self.keysOnlyRotationCovers(entry, in: directory) else { return false }
+    if parents.count == 1 { return true }
+    for parent in try await self.openParents(parents, of: entry.fileID, including: directory) {
+      for other in try await self.entries(of: entry.fileID, in: parent) {
+        guard try self.keysOnlyRotationCovers(other, in: parent) else { return false }
+      }
+    }
+    return true
+  }
+
+  private mutating func keysOnlyRotationCovers(_ entry: DirectoryEntry, in directory: InodeState)
+    throws(FilesystemError) -> Bool
+  {
+    let epoch: UInt32 = try self.originalRecord(of: directory).content.part.keyEpoch
+    return KeysOnlyRotation.covers(entry, directoryKey: directory.key, directoryEpoch: epoch)
   }
 
   /// Writes an inode's new key into all its entries in directories of its own generation.
@@ -108,15 +133,7 @@ extension Edit {
     _ file: FileID, key: FileKey, in directory: InodeState?, _ name: PathComponent? = nil
   ) async throws(FilesystemError) {
     guard let parents = try await self.draft(file).currentLinks?.parents else { throw .dataLoss(file, .record) }
-    let others = Set(parents.filter { $0.generation == file.generation }).subtracting(
-      [directory?.fileID].compactMap(\.self))
-    guard others.count < Self.parentsMaxForKeyRotation else { throw .limitReached("links") }
-    var directories = directory.map { [$0] } ?? []
-    for other in others.sorted() {
-      guard let state = try await self.filesystem.directory(at: other) else { throw .noKey(other) }
-      try await self.openDirectory(state)
-      directories.append(state)
-    }
+    let directories: [InodeState] = try await self.openParents(parents, of: file, including: directory)
     if parents.count == 1, let directory, let name, var entry = try await self.entry(name, in: directory),
       entry.fileID == file
     {
@@ -129,6 +146,22 @@ extension Edit {
         try await self.set(&entry, to: key, in: directory, epoch)
       }
     }
+  }
+
+  /// Opens an inode's parents of its own generation. `directory` is open already.
+  private mutating func openParents(
+    _ parents: [FileID], of file: FileID, including directory: InodeState?
+  ) async throws(FilesystemError) -> [InodeState] {
+    let others = Set(parents.filter { $0.generation == file.generation }).subtracting(
+      [directory?.fileID].compactMap(\.self))
+    guard others.count < Self.parentsMaxForKeyRotation else { throw .limitReached("links") }
+    var directories = directory.map { [$0] } ?? []
+    for other in others.sorted() {
+      guard let state = try await self.filesystem.directory(at: other) else { throw .noKey(other) }
+      try await self.openDirectory(state)
+      directories.append(state)
+    }
+    return directories
   }
 
   private mutating func set(

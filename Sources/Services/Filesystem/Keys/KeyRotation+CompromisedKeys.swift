@@ -73,8 +73,9 @@ extension KeyRotation {
           entry.fileID.generation == directory.fileID.generation
         else { continue }
         let before = edit
-        do throws(FilesystemError) { try await edit.rotateKey(of: entry, in: directory, keeping: { _ in true }) } catch
-        {
+        do throws(FilesystemError) {
+          try await edit.rotateKey(of: entry, in: directory, mayKeepData: true, keeping: { _ in true })
+        } catch {
           // An error of one entry must not prevent the others from getting new keys.
           if error.isConflict || isOnlyOne { throw error }
           edit = before
@@ -98,7 +99,10 @@ extension KeyRotation {
     guard let present = entry.key, present.epoch < .max else { throw .limitReached("key epochs") }
     var entry = entry
     if entry.nextKey == nil {
-      entry.nextKey = .random(epoch: present.epoch + 1)
+      let record: InodeRecord? = try await self.core.newestRecord(entry.fileID)
+      entry.nextKey =
+        record.map { KeysOnlyRotation.nextKey(after: present, of: $0, keysOnly: $0.links.part.parents.count == 1) }
+        ?? .random(epoch: present.epoch + 1)
       guard let planned = try await self.updateEntryKeys(entry, from: present, in: directory, drawn: true) else {
         throw .keyOutdated(entry.fileID)
       }
@@ -142,15 +146,20 @@ extension KeyRotation {
       let epoch = try edit.originalRecord(of: directory).content.part.keyEpoch
       let entries = try await edit.entries(of: new.fileID, in: directory).filter { $0.key == present }
       let planned = entries.compactMap(\.nextKey).first
+      let keysOnly: Bool = entries.allSatisfy {
+        KeysOnlyRotation.covers($0, directoryKey: directory.key, directoryEpoch: epoch)
+      }
+      let next: FileKey? = planned ?? (keysOnly ? new.nextKey : .random(epoch: present.epoch + 1))
       for var entry in entries {
         if drawn {
-          entry.nextKey = planned ?? new.nextKey
+          entry.nextKey = next
           if planned == nil { entry.safeInDirectoryEpoch = epoch }
         } else {
           guard entry.nextKey == new.key else { continue }
           entry.key = new.key
           entry.nextKey = nil
-          entry.isMarkedCompromised = false
+          // A mark that was set after a keys-only rotation was planned needs a rotation of its own.
+          if new.key.map(KeysOnlyRotation.count) == 0 { entry.isMarkedCompromised = false }
         }
         try await edit.update(entry, in: directory)
         if entry.name == new.name { result.value = entry }

@@ -289,7 +289,7 @@ private struct RekeyRun {
 
   // MARK: Sectors
 
-  /// Seals all sectors below an inode with the newest keys, unless they use these already.
+  /// Seals all sectors below an inode with the newest keys, except those that ``KeysOnlyRotation`` covers.
   mutating func resealTree(at file: FileID) async throws(FilesystemError) {
     try await self.visitTree(from: file) { run, state throws(FilesystemError) in try await run.reseal(state) }
   }
@@ -298,8 +298,9 @@ private struct RekeyRun {
     guard let record = try await self.filesystem.newestRecord(state.fileID) else { return }
     let content = record.content.part
     let byteCount = content.sectorCount * UInt64(content.sectorSize)
+    let keepsData: Bool = self.keysOnly || KeysOnlyRotation.covers(content, key: state.key)
     // A record has room for a limited number of former keys, and the next key change must not fail.
-    let keptKeysMax = self.keysOnly ? RecordLimits.earlierKeysMax / 2 : 0
+    let keptKeysMax = keepsData ? RecordLimits.earlierKeysMax / 2 : 0
     if content.earlierKeys.count > keptKeysMax { try await self.resealSectors(of: state) }
     self.progress.addCompleted(inodes: 1, bytes: byteCount)
   }
@@ -381,7 +382,7 @@ extension KeyRotation {
     var draft = Edit.RecordDraft(known.record)
     var new = change.content
     new.version = draft.version
-    new.plainVersion = content.plainVersion
+    new.markAsResealed(from: content)
     new.modified = FileInfo(known.record).modified
     new.actingFor = nil
     draft.content = new

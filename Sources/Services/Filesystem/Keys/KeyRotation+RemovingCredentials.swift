@@ -41,8 +41,10 @@ extension KeyRotation {
       }
     }
     let keyID = file.map { Digest32(sha256: $0.claims.agreementKey.x963Representation) }
+    // A login holds no keys, so it could open nothing.
+    let isLogin: Bool = file?.device?.isLogin == true
     let holder = TaskRecord.RevokedPrincipal(
-      principal: principal, keyID: keyID, successor: successor, keysOnly: keysOnly)
+      principal: principal, keyID: keyID, successor: successor, keysOnly: keysOnly || isLogin)
     // Store the task first, so that it survives a crash, but do not run it until the file is removed. After a crash,
     // the task waits while the credential exists, and finally ends without doing anything.
     let task = try await self.tasks.beginTask(.rekey, self.core.home.path, self.core.home.fileID, withdrawing: holder)
@@ -78,7 +80,7 @@ extension KeyRotation {
     let successor = present.flatMap { holder.isSuperseded(by: $0) ? $0 : nil }
     let isKept: @Sendable (Readcap) -> Bool = { !holder.has($0) }
     try await self.beginKeyEpoch(
-      of: located.state, in: located.directory, located.entry?.name, keeping: isKept
+      of: located.state, in: located.directory, located.entry?.name, keysOnly: holder.keysOnly, keeping: isKept
     ) { edit, record throws(FilesystemError) in
       guard let successor, let key = located.state.key else { return }
       let readcap = try self.core.makeReadcap(key, of: record.fileID, to: successor, at: holder.principal)

@@ -61,9 +61,10 @@ struct KeyRotation: Sendable {
   /// - Parameters:
   ///   - directory: the directory that holds the entry; nil for the home.
   ///   - operation: the operation that this change completes.
+  ///   - keysOnly: whether the only reason is that a trusted process is retired.
   func beginKeyEpoch(
     of state: InodeState, in directory: InodeState?, _ name: PathComponent?,
-    _ operation: IdentifiedOperation? = nil, entry entryKey: EntryKeyChange = .replaceExisting,
+    _ operation: IdentifiedOperation? = nil, entry entryKey: EntryKeyChange = .replaceExisting, keysOnly: Bool = false,
     keeping isKept: @escaping @Sendable (Readcap) -> Bool,
     changing: @escaping @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void = {
       _, _ throws(FilesystemError) in
@@ -76,7 +77,8 @@ struct KeyRotation: Sendable {
       // directory, and the parent cluster must replace it.
       let isCutOff = try await self.core.isCutOff(file)
       guard self.core.home.path.isRoot || isCutOff else { throw self.core.parentRedirection(upTo: nil) }
-      return try await self.rotateKeyInReadcaps(of: file, from: key, operation, keeping: isKept, changing: changing)
+      return try await self.rotateKeyInReadcaps(
+        of: file, from: key, operation, keysOnly: keysOnly, keeping: isKept, changing: changing)
     }
     let parents = try await self.core.newestRecord(file)?.links.part.parents ?? []
     if let foreign = parents.first(where: { $0.generation != file.generation }), foreign != directory.fileID {
@@ -113,10 +115,10 @@ struct KeyRotation: Sendable {
       guard let record = try await edit.originalRecord(file) else { throw .contended }
       try await changing(&edit, record)
       if entry.key != nil, entryKey == .replaceExisting {
-        try await edit.rotateKey(of: entry, in: directory, keeping: isKept)
+        try await edit.rotateKey(of: entry, in: directory, mayKeepData: keysOnly, keeping: isKept)
         return file
       }
-      let next = FileKey.random(epoch: key.epoch + 1)
+      let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
       try await edit.beginEpoch(of: file, from: key, to: next, keeping: isKept)
       if entryKey != .with { try await edit.requireRemainingReadcap(of: file) }
       if entryKey == .replaceExisting { return file }
@@ -132,7 +134,7 @@ struct KeyRotation: Sendable {
 
   /// Replaces the key of an inode whose key is only in readcaps, not in a directory entry.
   private func rotateKeyInReadcaps(
-    of file: FileID, from key: FileKey, _ operation: IdentifiedOperation?,
+    of file: FileID, from key: FileKey, _ operation: IdentifiedOperation?, keysOnly: Bool,
     keeping isKept: @Sendable (Readcap) -> Bool,
     changing: @Sendable (inout Edit, InodeRecord) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
@@ -143,7 +145,7 @@ struct KeyRotation: Sendable {
       guard let record = try await edit.originalRecord(file) else { throw .notFound }
       guard record.content.part.keyEpoch == key.epoch else { throw .keyOutdated(file) }
       try await changing(&edit, record)
-      let next = FileKey.random(epoch: key.epoch + 1)
+      let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
       try await edit.beginEpoch(of: file, from: key, to: next, keeping: isKept)
       try await edit.requireRemainingReadcap(of: file)
       if try await self.core.commit(&edit) != nil { return self.core.keysFromReadcaps.note(next, of: file) }
