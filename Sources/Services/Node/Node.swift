@@ -174,6 +174,8 @@ package struct Node: Sendable {
       }
       if end.mustNotReuseContext || Task.isCancelled { break }
     }
+    // The next start may be of an earlier release, which finds no new store inside a mount point.
+    try place.installIncomingStore()
   }
 
   /// Waits until the generation that this process belongs to is known. Returns nil if the node must stop before.

@@ -10,6 +10,15 @@ final class FailingFiles: FileLayer {
   private let isBroken = Atomic(false)
   private let isFull = Atomic(false)
 
+  private let remainingSteps: Atomic<Int>
+
+  /// - Parameter steps: the number of syncs and renames that succeed.
+  init(steps: Int = .max) { self.remainingSteps = Atomic(steps) }
+
+  private func takeStep() throws(FileError) {
+    if self.remainingSteps.subtract(1, ordering: .relaxed).newValue < 0 { throw .failed(operation: "step", code: 5) }
+  }
+
   func breakDown() { self.isBroken.store(true, ordering: .releasing) }
 
   /// Makes all further allocations fail. The disk still reports free space, so changes are accepted and then wait.
@@ -20,13 +29,17 @@ final class FailingFiles: FileLayer {
   }
 
   fileprivate func check() throws(FileError) {
+    try self.takeStep()
     // The value of EIO.
     if self.isBroken.load(ordering: .acquiring) { throw .failed(operation: "fdatasync", code: 5) }
   }
 
   func makeDirectory(_ path: String) throws(FileError) { try self.host.makeDirectory(path) }
   func list(_ directory: String) throws(FileError) -> [String] { try self.host.list(directory) }
-  func rename(_ path: String, to newPath: String) throws(FileError) { try self.host.rename(path, to: newPath) }
+  func rename(_ path: String, to newPath: String) throws(FileError) {
+    try self.takeStep()
+    try self.host.rename(path, to: newPath)
+  }
   func remove(_ path: String) throws(FileError) { try self.host.remove(path) }
   func lock(_ path: String) throws(FileError) -> any FileLock { try self.host.lock(path) }
   func freeBytes(_ path: String) throws(FileError) -> UInt64 { try self.host.freeBytes(path) }

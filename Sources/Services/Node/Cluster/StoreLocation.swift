@@ -8,15 +8,21 @@ internal import Support
 struct StoreLocation: Sendable {
   let path: String
   let files: any FileLayer
+  /// Nil if the store's directory can be renamed.
+  private let fixed: FixedStoreDirectory?
 
   init(_ path: String, files: any FileLayer) {
     self.path = path
     self.files = files
+    self.fixed = FixedStoreDirectory(path, files: files)
   }
 
+  /// The beginning of the paths of other stores. They are on the store's disk.
+  private var prefix: String { self.fixed?.prefix ?? self.path }
+
   /// The location where a snapshot is received.
-  var incomingStorePath: String { self.path + ".incoming" }
-  private var replacedStorePath: String { self.path + ".outgoing" }
+  var incomingStorePath: String { self.prefix + ".incoming" }
+  private var replacedStorePath: String { self.prefix + ".outgoing" }
 
   var hasStore: Bool { self.isStore(self.path) }
   var hasIncomingData: Bool { OwnerOnlyFiles.exists(self.incomingStorePath + "/index.sqlite") }
@@ -24,7 +30,9 @@ struct StoreLocation: Sendable {
   /// Replaces the store by a complete new one, if there is one. A crash at any point leaves one of the two, and the
   /// next start continues from there. Call it while no store is open.
   func installIncomingStore() throws(NodeError) {
-    if self.isStore(self.incomingStorePath) {
+    if let fixed {
+      try self.installIncomingStore(in: fixed)
+    } else if self.isStore(self.incomingStorePath) {
       if OwnerOnlyFiles.exists(self.path) { try self.removeReplacedStore() }
       do throws(FileError) {
         if OwnerOnlyFiles.exists(self.path) { try self.files.rename(self.path, to: self.replacedStorePath) }
@@ -37,13 +45,34 @@ struct StoreLocation: Sendable {
     try self.removeReplacedStore()
   }
 
+  private func installIncomingStore(in fixed: FixedStoreDirectory) throws(NodeError) {
+    guard OwnerOnlyFiles.exists(self.path) else {
+      throw .inconsistent(
+        "\(self.path) links to a directory that cannot be reached; mount its disk, or remove the link")
+    }
+    do throws(FileError) {
+      try fixed.finishInterruptedMove()
+      if self.isStore(self.incomingStorePath) { try fixed.replaceStore(by: self.incomingStorePath) }
+      // Earlier releases receive snapshots beside the directory, on the wrong disk.
+      let stranded: String = self.path + ".incoming"
+      if self.isStore(stranded) {
+        try self.files.rename(stranded, to: Self.unusedPath(self.path + ".superseded"))
+        try self.files.syncDirectory(self.parent)
+      }
+      OwnerOnlyFiles.removeTree(stranded)
+    } catch {
+      throw .inconsistent("the store in \(self.path) cannot be replaced: \(error)")
+    }
+  }
+
   /// Deletes the store, and an incomplete new one. Renames each first, so that a crash leaves it whole or not at all.
   /// Call it after ``installIncomingStore()``, while no store is open.
   func deleteStore() throws(NodeError) {
     for path in [self.incomingStorePath, self.path] where OwnerOnlyFiles.exists(path) {
       do throws(FileError) {
+        if let fixed, path == self.path { return try fixed.deleteStore() }
         try self.files.rename(path, to: self.replacedStorePath)
-        try self.files.syncDirectory(self.parent)
+        try self.files.syncDirectory(OwnerOnlyFiles.split(path).parent)
       } catch {
         throw .inconsistent("\(path) cannot be removed: \(error)")
       }
@@ -56,14 +85,16 @@ struct StoreLocation: Sendable {
   /// A process with this many damaged stores set aside does not set aside another one: a person must check its disk.
   static let damagedStoresMax = 3
 
-  /// The names of the stores that were set aside. Each one is a directory next to the store. Only people remove them.
+  /// The paths of the stores that were set aside, relative to the node's directory. Only people remove them.
   var setAsideStoreNames: [String] {
     let (parent, name) = OwnerOnlyFiles.split(self.path)
-    let names = (try? OwnerOnlyFiles.list(parent)).flatMap { $0 } ?? []
-    return names.filter { found in
-      guard found.hasPrefix(name + "."), found.count > name.count + 1 else { return false }
-      return found != name + ".incoming" && found != name + ".outgoing"
-    }.sorted()
+    func stores(in directory: String) -> [String] {
+      ((try? self.files.list(directory)) ?? []).filter { found in
+        guard found.hasPrefix(name + "."), found.count > name.count + 1 else { return false }
+        return found != name + ".incoming" && found != name + ".outgoing"
+      }
+    }
+    return stores(in: parent) + stores(in: self.path).map { name + "/" + $0 }
   }
 
   /// Adds `.<why>-<time>` to the name of the store's directory, without changing its content. Durable when it returns.
@@ -72,18 +103,28 @@ struct StoreLocation: Sendable {
   /// - Parameter why: one word, for the name.
   /// - Returns: the new location.
   func setStoreAside(_ why: String) throws(NodeError) -> String {
+    let target: String = Self.unusedPath("\(self.prefix).\(why)")
+    do throws(FileError) {
+      if let fixed {
+        try fixed.moveStore(to: target)
+      } else {
+        try self.files.rename(self.path, to: target)
+        try self.files.syncDirectory(self.parent)
+      }
+    } catch {
+      throw .inconsistent("\(self.path) cannot be set aside as \(target): \(error)")
+    }
+    return target
+  }
+
+  /// Appends the time to a path, and a number if necessary.
+  private static func unusedPath(_ start: String) -> String {
     let time = WallClock.date().formatted(Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted))
-    var target = "\(self.path).\(why)-\(time)"
+    var target = "\(start)-\(time)"
     var number = 1
     while OwnerOnlyFiles.exists(target) {
       number += 1
-      target = "\(self.path).\(why)-\(time)-\(number)"
-    }
-    do throws(FileError) {
-      try self.files.rename(self.path, to: target)
-      try self.files.syncDirectory(self.parent)
-    } catch {
-      throw .inconsistent("\(self.path) cannot be set aside as \(target): \(error)")
+      target = "\(start)-\(time)-\(number)"
     }
     return target
   }
