@@ -12,13 +12,18 @@ struct DiscardStore: AsyncParsableCommand {
       copies all data from the leader. Until that is complete, the cluster has one copy less.
 
       The command asks the leader first. It deletes nothing unless all other voters are up to date, and form a \
-      majority without this process.
+      majority without this process. It also keeps a store that may have changes that the cluster lacks, or the last \
+      good copy of any data. For this, the leader reads its whole store, which takes at least two hours for each TB.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
+  @Flag(help: "Delete the store even if data may be lost with it, and do not verify the leader's copy.")
+  var acceptLoss: Bool = false
+
   func run() async throws {
-    let path = try await StoreDiscard.run(in: NodeDirectory(self.directoryOption.directory))
+    let path = try await StoreDiscard.run(
+      in: NodeDirectory(self.directoryOption.directory), acceptsLoss: self.acceptLoss, report: Output.error)
     Output.line("deleted \(path); start the process, and it copies the data from the leader")
   }
 }

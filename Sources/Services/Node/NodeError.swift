@@ -41,6 +41,8 @@ package enum NodeError: Error, Sendable {
   case storeDamaged(String)
   /// The leader has not permitted deleting the store. The text says why.
   case storeNeeded(String)
+  /// Deleting the store could lose data. The text says why.
+  case storeMayBeUnique(String)
   /// The store does not belong to this node.
   case inconsistent(String)
   /// The credential names no service that a node has.
@@ -68,6 +70,7 @@ extension NodeError: CustomStringConvertible {
     case .inUse(let path): "\(path) is in use by another running node, or by 'btnode restore'"
     case .notANode(let path): "\(path) is not a node's directory; make one with 'btnode init' or 'btnode request'"
     case .storeNeeded(let why): "the store was kept, because the cluster may need it: \(why); see 'btrpc doctor'"
+    case .storeMayBeUnique(let why): "the store was kept, because \(why); --accept-loss deletes it anyway"
     case .missing(let path): "\(path) is missing"
     case .tooOpen(let path, let mode):
       "\(path) is open to others (mode 0\(String(mode, radix: 8))); close it with 'chmod go= \(ShellWord.quoted(path))'"

@@ -377,6 +377,10 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     guard let leader = self.cluster.members.leader, leader.path != self.cluster.memberPath else {
       return .refused("the cluster has no leader")
     }
-    return await self.release.ask([leader])
+    guard let inspection = await LeaderInspection.find(among: [leader], self.release.dialer) else {
+      return .refused("the leader does not answer")
+    }
+    if let risk = StoreLossRisk.pendingRepair(leader: inspection.status) { return .refused(risk) }
+    return await self.release.ask([inspection.leader])
   }
 }

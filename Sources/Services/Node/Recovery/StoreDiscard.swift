@@ -4,6 +4,7 @@ private import Glibc
 internal import Inodes
 internal import NIOCore
 internal import NIOPosix
+internal import Raft
 internal import SectorStore
 internal import Sectors
 internal import Support
@@ -14,7 +15,13 @@ internal import Trust
 /// the process joins as a new member.
 package enum StoreDiscard {
   /// Returns the path of the deleted store.
-  package static func run(in directory: NodeDirectory) async throws -> String {
+  ///
+  /// - Parameters:
+  ///   - acceptsLoss: whether to delete data that only this store may have. The leader must still permit it.
+  ///   - report: gets a line for people before a long wait.
+  package static func run(in directory: NodeDirectory, acceptsLoss: Bool, report: (String) -> Void) async throws
+    -> String
+  {
     let identity = try directory.identity(at: WallClock.date())
     let lock = try OwnerOnlyFiles.lock(directory: directory.path)
     defer { close(lock) }
@@ -33,9 +40,57 @@ package enum StoreDiscard {
       links: network.links.registry)
     try await network.withRunningConnections {
       let requester = DamagedStoreReleaseRequester(generation: generation, memberIDInStore: nil, dialer: dialer)
-      if case .refused(let why) = await requester.ask(members) { throw NodeError.storeNeeded(why) }
+      if !acceptsLoss {
+        let position: StoreLossRisk.Position = try await self.position(ofStoreAt: location.path, root: identity.root)
+        try await self.requireNoLoss(position, members, requester, report: report)
+      }
+      try await self.requireRelease(by: members, requester)
     }
     try location.deleteStore()
     return location.path
+  }
+
+  private static func position(ofStoreAt path: String, root: RootCertificate) async throws -> StoreLossRisk.Position {
+    do throws(StoreError) {
+      let store: SectorStore = try SectorStore.open(at: path, appliesLog: false)
+      let incarnation: Result<ClusterIncarnation, StoreError> = Result { () throws(StoreError) in
+        try ClusterIncarnation(of: store, root: root)
+      }
+      // Nothing was changed, and the disk may be full.
+      try? await store.close()
+      return StoreLossRisk.Position(
+        member: store.configuration.presetMemberID, incarnation: try incarnation.get().number.rawValue,
+        appliedIndex: store.recoveredLog.applied.rawValue)
+    } catch {
+      throw NodeError.storeMayBeUnique("it cannot be compared with the cluster: \(error)")
+    }
+  }
+
+  private static func requireNoLoss(
+    _ position: StoreLossRisk.Position, _ members: [KnownProcess], _ requester: DamagedStoreReleaseRequester,
+    report: (String) -> Void
+  ) async throws(NodeError) {
+    guard let inspection = await LeaderInspection.find(among: members, requester.dialer) else {
+      throw .storeNeeded("no leader answers")
+    }
+    if let risk = StoreLossRisk.missingChanges(of: position, leader: inspection.status)
+      ?? StoreLossRisk.lastGoodCopy(leader: inspection.status)
+    {
+      throw .storeMayBeUnique(risk)
+    }
+    // Ask now, too, so that a refusal does not come after hours.
+    try await self.requireRelease(by: [inspection.leader], requester)
+    report("waiting until \(inspection.leader.path) has verified its copy of all data")
+    let verified: LeaderInspection.Status
+    do { verified = try await inspection.scrub() } catch {
+      throw .storeNeeded("the leader has not verified its copy: \(StatusDetails(describing: error).message)")
+    }
+    if let risk = StoreLossRisk.lastGoodCopy(leader: verified) { throw .storeMayBeUnique(risk) }
+  }
+
+  private static func requireRelease(
+    by members: [KnownProcess], _ requester: DamagedStoreReleaseRequester
+  ) async throws(NodeError) {
+    if case .refused(let why) = await requester.ask(members) { throw .storeNeeded(why) }
   }
 }
