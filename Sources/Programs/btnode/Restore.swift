@@ -12,7 +12,8 @@ struct Restore: AsyncParsableCommand {
     commandName: "restore",
     abstract: "Restores a node from a backup, as the first process of its cluster.",
     discussion: """
-      Use this if a cluster has lost its disks. Changes made after the backup are lost.
+      Use this if a cluster has lost its disks. Changes made after the backup are lost. First stop all programs that \
+      synchronize with the domain: they would undo newer work in their own copies, too.
 
       On a new machine, you only need the backup and the root principal's key (--root-key). The command creates DIR, \
       with new keys for the process that made the backup, and with a profile of the domain's owner. The owner's old \
@@ -55,6 +56,10 @@ struct Restore: AsyncParsableCommand {
     name: .customLong("apart"),
     help: "Do not begin a new incarnation of the cluster, even if the root principal's key is available.")
   var keepsIncarnation = false
+
+  @Flag(
+    name: .customLong("skip-damaged"), help: "If the backup is damaged, restore the intact files, and name the others.")
+  var skipsDamage: Bool = false
 
   @Option(
     name: .customLong("except"),
@@ -124,9 +129,10 @@ struct Restore: AsyncParsableCommand {
     }
     defer { if let copy { try? FileManager.default.removeItem(atPath: copy) } }
     if let copy { place.ownerProfile = copy }
-    let restoration = ClusterRestoration(
+    var restoration = ClusterRestoration(
       directory, rootKey: self.keepsIncarnation ? nil : self.rootKey ?? present, choice: try self.principalSelection(),
       place: place)
+    restoration.skipsDamage = self.skipsDamage
     let result = try await restoration.run(backup: self.backup)
     Output.line(
       "restored \(result.process) from log entry \(result.backup.index): \(result.backup.recordCount) records; "
@@ -139,6 +145,7 @@ struct Restore: AsyncParsableCommand {
           + "more recent changes")
     }
     self.printDamagedFiles(result.backup)
+    if let losses = result.losses { self.printLosses(losses, generation: result.backup.generation) }
     Output.line("permissions and members of shared folders are those of the backup: repeat later changes")
     if result.backup.generation == 1 { Output.line("all links for outsiders have ended, if there were any") }
     self.printPrincipals(result)
@@ -152,6 +159,25 @@ struct Restore: AsyncParsableCommand {
     Output.line(
       "the backup lacks data of these files, which no process had any more: "
         + backup.damagedFiles.map { "\($0)" }.joined(separator: ", ") + more)
+  }
+
+  private func printLosses(_ losses: RestoreLosses, generation: UInt64) {
+    if losses.files.isEmpty, losses.unidentifiedCount == 0 { return Output.line("no file was skipped") }
+    Output.line("warning: these files are damaged in the backup; get them from another one with 'btrpc backup get':")
+    for (inode, paths) in losses.files.sorted(by: { $0.key < $1.key }) {
+      if paths.isEmpty { Output.line("  \(generation):\(inode), whose path is unknown") }
+      for path in paths {
+        // Other people choose names, which must not control the terminal.
+        let isPlain: Bool = path.unicodeScalars.allSatisfy {
+          ![.control, .format].contains($0.properties.generalCategory)
+        }
+        let name: String = isPlain ? path : path.unicodeScalars.map { $0.escaped(asASCII: true) }.joined()
+        Output.line("  \(name) (\(generation):\(inode))\(path.hasSuffix("/") ? ", and the files in it" : "")")
+      }
+    }
+    if losses.unidentifiedCount > 0 {
+      Output.line("  \(losses.unidentifiedCount) more, whose ids are unknown; 'btrpc check' finds their names")
+    }
   }
 
   /// Prints what was made on a new machine, and the next steps.

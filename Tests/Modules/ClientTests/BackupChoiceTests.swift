@@ -25,7 +25,7 @@ struct BackupChoiceTests {
       }
       try await TestBackup(header: header, items: [TestBackup.record(1, [1])]).add(id, to: store)
     }
-    return try await ReadableBackup.all(at: store.location)
+    return try await ReadableBackup.all(at: store.location).readable
   }
 
   @Test("The last backup that is old enough is chosen, for each cluster")
@@ -74,7 +74,10 @@ struct BackupChoiceTests {
       let end = try #require(PastTime(argument: text)).end(now: Self.now)
       #expect(Format.time(end, seconds: true).hasSuffix("23:59:59") && end.fraction == 999_999_999, "\(text)")
     }
+    let exact = Timestamp(seconds: day, fraction: 12_345)
+    #expect(PastTime(argument: "\(exact)")?.end(now: Self.now) == exact)
     let wrong = [
+      "2026-12-20.5", "2026-12-20T10:00:00.Z", "2026-12-20T10:00:00.1234567890Z",
       "", "never", "d", "-1d", "+1d", "1y", "9999999d", "2026", "2026-12", "2026-13-01", "2026-02-30", "2026-12-20T",
       "T", "2026-12-20T25:00", "2026-12-20T10", "2026-12-20T10:00:00:00", "12-20-2026", "1969-01-01",
       "2026-12-20 10:00 10:00",

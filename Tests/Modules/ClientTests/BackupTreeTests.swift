@@ -49,10 +49,10 @@ struct BackupTreeTests {
     var single: [ReadableBackup] = []
     for (number, backup) in backups.enumerated() {
       try backup.write(to: "\(folder)/\(number)")
-      single += try await ReadableBackup.all(at: LocalBackupLocation("\(folder)/\(number)"))
+      single += try await ReadableBackup.all(at: LocalBackupLocation("\(folder)/\(number)")).readable
       try await backup.add("\(number)", to: store)
     }
-    return [single, try await ReadableBackup.all(at: store.location)]
+    return [single, try await ReadableBackup.all(at: store.location).readable]
   }
 
   private func tree(
@@ -208,7 +208,7 @@ struct BackupTreeTests {
       defer { try? sound.write(to: url) }
       do {
         let place = LocalBackupLocation(name == "saved" ? url.path() : "\(folder)/kept")
-        let found = try await self.read("/file", in: self.tree(try await ReadableBackup.all(at: place)))
+        let found = try await self.read("/file", in: self.tree(try await ReadableBackup.all(at: place).readable))
         #expect(found == plain, "seed \(random.seed), \(name) at \(index)")
         goodCount += 1
       } catch let error as BlocktreeError {

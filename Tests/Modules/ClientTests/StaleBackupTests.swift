@@ -47,7 +47,7 @@ struct StaleBackupTests {
       }
       try await TestBackup(header: header, items: [TestBackup.record(1, [1])]).add(isStale ? "b" : "a", to: store)
     }
-    let all = try await ReadableBackup.all(at: store.location)
+    let all = try await ReadableBackup.all(at: store.location).readable
     let domain = try #require(all.first).domain
     #expect(all.map(\.summary.mayBeStale) == [false, true])
     #expect(BackupChoice(all, of: domain).backup(of: 1)?.id == (staleIndex > 5 ? "b" : "a"))

@@ -166,7 +166,7 @@ struct EveryLeaderCommandTests {
         "backup schedule", "backup run", "backup get",
       ],
       #"""
-      btrpc backup create --quiet kept && btrpc backup create --quiet kept && btrpc backup verify --quiet kept &&
+      btrpc backup create -q --new-target kept && btrpc backup create -q kept && btrpc backup verify -q kept &&
       test "$(btrpc backup get kept $d/file -)" = text &&
       btrpc backup prune kept --keep-last 1 && id=$(btrpc backup list kept | tail -n 1 | cut -d " " -f 1) &&
       btrpc backup export kept exported && btrpc cluster verify-backup exported && btrpc backup remove kept $id &&

@@ -97,10 +97,10 @@ struct StoredBackupTests {
       let made = try await self.make()
       #expect(made.newBytes > 100_000 && made.readBytes <= made.newBytes, "\(made)")
     }
-    // This damage shows only when the piece is read for the digest of all items.
+    // This damage shows only when the piece is read for the digest of all items, or in its turn.
     try await self.shell.succeed(
       "\(choose); touch -r $piece time; \(overwrite); touch -r time $piece; echo new | btrpc put - /new")
-    #expect(try await self.make().readBytes >= first.readBytes)
+    #expect(try await self.make().newBytes > 100_000)
     let last = try await self.make("full")
     #expect(last.readBytes >= first.readBytes)
     try await self.shell.succeed(
@@ -138,6 +138,31 @@ struct StoredBackupTests {
     try await self.shell.succeed("btrpc backup remove kept \(first.id)")
     #expect(try await self.verify(0).restored == mended.id)
     try await process.stop()
+  }
+
+  @Test("a restore that skips damage brings back each file that it does not name")
+  func salvage() async throws {
+    let process = try await self.node.start()
+    try await self.shell.succeed(
+      """
+      mkdir data && for n in $(seq 20); do head -c 300000 /dev/urandom > data/$n; done
+      btrpc put -r data /data && btrpc backup create kept && btrpc backup export kept saved
+      dd if=/dev/zero of=saved bs=200000 seek=15 count=2 conv=notrunc status=none
+      truncate -s -200000 $(ls -S $(find kept/pieces -type f) | sed -n 1p)
+      """)
+    try await process.stop()
+    _ = try await self.verify(1)
+    for (name, backup) in [("stored", "kept/*.backup"), ("single", "- < saved")] {
+      let said = try await self.shell.succeed(
+        "btnode restore --skip-damaged --dir \(name) --root-key node/root-key.pem --backup \(backup)")
+      let named = (1...20).filter { said.contains("  /data/\($0) (") }
+      let restored = try self.node.launch(["run", "--dir", "\(self.directory)/\(name)"])
+      try await restored.ready()
+      let copied = try await self.shell.run("btrpc --profile \(name)/profile get -r /data \(name)-copy")
+      let lost = try await self.shell.run("for n in $(seq 20); do cmp -s data/$n \(name)-copy/$n || echo $n; done")
+      #expect(copied.status == 1 && 1...3 ~= named.count && lost.lines.map { Int($0) } == named, "\(said) \(lost)")
+      try await restored.stop()
+    }
   }
 
   @Test("a backup lacks only the data that the domain has lost, names the file, and can be restored")
@@ -221,6 +246,7 @@ struct StoredBackupTests {
     // Take the backup disk away. No folder is made in its place, and backups go on when the disk is back.
     let away = try await self.shell.run("mv kept away; btrpc backup run")
     #expect(away.status == 1 && away.errors.contains("There are no backups"), "\(away)")
+    #expect(try await self.shell.run("btrpc backup create kept || btrpc backup schedule kept").status == 1)
     #expect(!FileManager.default.fileExists(atPath: "\(self.directory)/kept"))
     #expect(try await self.shell.succeed("btrpc doctor").contains("- the last attempt to make a backup at "))
     try await self.shell.succeed("mv away kept && btrpc backup run")
@@ -264,8 +290,16 @@ struct StoredBackupTests {
     let other = try await friend.start()
     let target = "--target-profile \(friend.directory)/profile bt:///kept"
     try await self.shell.succeed("printf 'Meet at noon.' | btrpc put - /plan.txt")
+    try await self.shell.succeed("head -c 100000 /dev/urandom | btrpc put - /large")
     let made = try await self.make(target)
     #expect(try await self.make(target).newBytes < made.bytes)
+    // The next backup replaces pieces that were overwritten.
+    try await self.shell.succeed(
+      """
+      there="btrpc --profile \(friend.directory)/profile"; $there get -r /kept copy && cd copy
+      piece=$(ls -S $(find pieces -type f) | sed -n 1p); tr '\\0' x < $piece | $there put - /kept/$piece
+      """)
+    #expect(try await self.make(target).newBytes > 0)
     #expect(try await self.verify(0, target).isWell)
     try await self.shell.succeed(
       """

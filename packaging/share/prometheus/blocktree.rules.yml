@@ -58,7 +58,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The last trial of the backups of {{ $labels.path }} at {{ $labels.target }} has failed."
+          summary: "The backups of {{ $labels.path }} at {{ $labels.target }} are damaged, or their trial failed."
           manual: docs/backups.md#when-something-is-wrong
       - alert: BlocktreeProcessDown
         expr: up{job="blocktree"} == 0

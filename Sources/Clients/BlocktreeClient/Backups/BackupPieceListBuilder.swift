@@ -9,7 +9,7 @@ internal import Trust
 struct BackupPieceListBuilder: Sendable {
   private var bytes: [UInt8] = []
 
-  private static let entryByteCount = Digest32.byteCount + 4
+  static let entryByteCount = Digest32.byteCount + 4
   /// Average number of entries in a list. A list ends after a piece whose digest says so, and not after a fixed number
   /// of pieces, so that similar backups get equal lists.
   private static let meanEntriesPerList = 1_024

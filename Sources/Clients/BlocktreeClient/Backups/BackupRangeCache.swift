@@ -78,7 +78,7 @@ actor BackupRangeCache {
     do {
       let limit = Digest32.byteCount + Self.entriesByteCountMax
       return try await self.location.readWhole("\(self.folder)/\(name)", limit: limit) ?? []
-    } catch let error as BlocktreeError where error.code == .dataLoss || error.isDiskReadError {
+    } catch let error as BlocktreeError where error.isBackupDamage {
       return []
     }
   }

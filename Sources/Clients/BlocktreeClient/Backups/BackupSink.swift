@@ -24,7 +24,8 @@ actor BackupSink {
   /// Nil if the process does not compare ranges.
   private var cache: BackupRangeCache?
   private var skipsRanges: Bool = false
-  private var verifiesOfferedPieces: Bool = false
+  /// The cached modification times of the pieces of the pending ranges.
+  private var knownTimes: [BackupPiece: Int64] = [:]
   private var pendingRanges: [PendingRange] = []
   private var list: BackupPieceListBuilder = BackupPieceListBuilder()
   private var lists: [BackupPiece] = []
@@ -59,7 +60,6 @@ actor BackupSink {
     var isWorthSkipping = isLocal || header.formatLevel >= BackupFormat.outlineFormatLevel
     if !isWorthSkipping { isWorthSkipping = try await self.hasBackupOfSameState(as: header) }
     self.skipsRanges = isWorthSkipping && !self.isRepairing
-    self.verifiesOfferedPieces = isLocal
   }
 
   private func hasBackupOfSameState(as header: Blocktree_V1_BackupHeader) async throws -> Bool {
@@ -77,13 +77,16 @@ actor BackupSink {
       throw BlocktreeError.malformedAnswer("ranges")
     }
     try await self.listPendingRanges()
+    self.knownTimes = [:]
     var ranges: [(PendingRange, BackupRangeCache.Entry?)] = []
     for message in messages {
       guard let digest = Digest32(bytes: message.digest), Self.keyByteCounts.contains(message.key.count) else {
         throw BlocktreeError.malformedAnswer("ranges")
       }
       let range = PendingRange(key: Array(message.key), digest: digest)
-      ranges.append((range, self.skipsRanges ? try await cache.entry(key: range.key, digest: digest) : nil))
+      let entry: BackupRangeCache.Entry? = try await cache.entry(key: range.key, digest: digest)
+      if let entry { self.knownTimes[entry.piece] = entry.modified }
+      ranges.append((range, self.skipsRanges ? entry : nil))
     }
     self.pendingRanges = try await Self.mapConcurrently(ranges) { range, entry in
       guard let entry, let time = try await self.timeIfStored(entry.piece, verifyingIf: { $0 != entry.modified })
@@ -98,8 +101,10 @@ actor BackupSink {
   ///
   /// - Returns: for each piece, whether its bytes are needed.
   func registerAndReportMissing(_ offer: [(piece: BackupPiece, lacksData: Bool)]) async throws -> [Bool] {
-    let verifies = self.isRepairing || self.verifiesOfferedPieces
-    let times = try await Self.mapConcurrently(offer) { try await self.timeIfStored($0.piece) { _ in verifies } }
+    let (hasCache, known): (Bool, [BackupPiece: Int64]) = (self.cache != nil, self.knownTimes)
+    let times: [Int64?] = try await Self.mapConcurrently(offer.map(\.piece)) { piece in
+      try await self.timeIfStored(piece) { self.isRepairing || hasCache && $0 != known[piece] }
+    }
     for ((piece, lacksData), time) in zip(offer, times) {
       if self.cache == nil {
         try await self.write(list: self.list.add(piece))

@@ -12,6 +12,7 @@ internal import Trust
 /// of an interrupted one. Changes require the store's lock. See the article "Backups".
 package struct BackupStore: Sendable {
   package let location: any BackupLocation
+  let notes: BackupDamageNotes
 
   /// A backup in the store.
   package struct BackupEntry: Sendable {
@@ -28,6 +29,8 @@ package struct BackupStore: Sendable {
     package let newByteCount: UInt64
     /// Size of the sectors and tree nodes that the process has read; nil from earlier releases, which read all.
     package fileprivate(set) var readByteCount: UInt64?
+    /// The ids of other backups with known damage that this one could not repair.
+    package fileprivate(set) var damagedBackups: [String] = []
 
     /// - Parameter writtenByteCount: includes the lengths of items and the lists of pieces, unlike the summary.
     package init(id: String, summary: BackupSummary, writtenByteCount: UInt64) {
@@ -38,25 +41,29 @@ package struct BackupStore: Sendable {
   }
 
   /// The file that marks a location as a backup store. Its first line names the format.
-  private static let markerFileName = "blocktree-backups"
+  static let markerFileName = "blocktree-backups"
   private static let format = "blocktree backups 1"
   private static let suffix = ".backup"
   /// About this many names of pieces are in memory while backups are checked or removed.
   package static let piecesPerPassMax: Int = 1 << 19
 
-  private init(_ place: any BackupLocation) { self.location = place }
+  private init(_ place: any BackupLocation, observer: BackupDamageNotes.Observer? = nil) {
+    (self.location, self.notes) = (place, BackupDamageNotes(at: place, observer: observer))
+  }
 
   // MARK: The location
 
   /// Opens the existing store at a location.
-  package static func open(_ place: any BackupLocation) async throws -> BackupStore {
-    guard let store = try await Self.openIfPresent(place) else {
+  package static func open(_ place: any BackupLocation, observer: BackupDamageNotes.Observer? = nil) async throws
+    -> BackupStore
+  {
+    guard try await Self.openIfPresent(place) != nil else {
       throw BlocktreeError(
         code: .notFound, reason: .noBackups,
         message: "There are no backups at \(place.storePath); is its disk there?",
         metadata: ["place": place.storePath])
     }
-    return store
+    return BackupStore(place, observer: observer)
   }
 
   /// Opens the store at a location, or creates one if the location is empty.
@@ -85,7 +92,8 @@ package struct BackupStore: Sendable {
     return BackupStore(place)
   }
 
-  private static func openIfPresent(_ place: any BackupLocation) async throws -> BackupStore? {
+  /// Nil if the location has no store.
+  package static func openIfPresent(_ place: any BackupLocation) async throws -> BackupStore? {
     if try await place.asFile() != nil {
       throw BlocktreeError(
         code: .failedPrecondition, reason: .noBackups,
@@ -128,7 +136,7 @@ package struct BackupStore: Sendable {
         // Skip a backup that was removed since the names were read.
         guard let backup = try await self.backup(id) else { continue }
         entries.append(BackupEntry(id: id, backup: .success(backup)))
-      } catch let error as BlocktreeError where error.reason == .backupDamaged {
+      } catch let error as BlocktreeError where error.isBackupDamage {
         if await ForeignFiles.isForeign(name, at: self.location) { continue }
         entries.append(BackupEntry(id: id, backup: .failure(error)))
       }
@@ -156,17 +164,20 @@ package struct BackupStore: Sendable {
   ///
   /// ``ClusterClient/backup(toFile:progress:)`` says when recent changes may be missing.
   ///
-  /// - Parameter progress: called with the number of bytes of the backup that were processed. Must not block.
+  /// - Parameters:
+  ///   - suspects: names of pieces that may be damaged, although the store has no note of it.
+  ///   - progress: called with the number of bytes of the backup that were processed. Must not block.
   package func add(
-    _ cluster: ClusterClient, progress: (@Sendable (UInt64) -> Void)? = nil
+    _ cluster: ClusterClient, suspects: [String] = [], progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> AddedBackup {
+    try await BackupHealing(self).prepare(suspects: suspects)
     var sink = BackupSink(self, isRepairing: false, progress: progress)
     var backup = try await cluster.backup(to: sink)
     var writtenByteCount = await sink.newByteCount
     if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupFormat.outlineFormatLevel {
       do {
         backup = try await self.addingItemDigest(to: backup)
-      } catch let error as BlocktreeError where error.reason == .backupDamaged || error.isDiskReadError {
+      } catch let error as BlocktreeError where error.isBackupDamage {
         let processed = await sink.byteCount
         sink = BackupSink(self, isRepairing: true) { progress?(processed + $0) }
         backup = try await cluster.backup(to: sink)
@@ -180,6 +191,7 @@ package struct BackupStore: Sendable {
     try await self.location.makeWritesDurable()
     var added = AddedBackup(id: id, summary: backup.summary, writtenByteCount: writtenByteCount)
     if backup.trailer.hasReadByteCount { added.readByteCount = backup.trailer.readByteCount }
+    added.damagedBackups = try await BackupHealing(self).finish()
     return added
   }
 
@@ -285,13 +297,17 @@ package struct BackupStore: Sendable {
     return try StoredBackup(backup.header, backup.listPieces, reading.itemValidator.trailer ?? backup.trailer)
   }
 
+  /// Reads a piece, and records its damage, if any.
   func readVerifiedBytes(_ piece: BackupPiece) async throws -> [UInt8] {
-    let file = StoredBackup.relativePath(of: piece)
-    guard let bytes = try await self.location.readWhole(file, limit: BackupPiece.byteCountMax) else {
-      throw BlocktreeError.backupDamaged(self.path(of: piece), .truncated, at: 0)
+    do {
+      let file: String = StoredBackup.relativePath(of: piece)
+      let bytes: [UInt8]? = try await self.location.readWhole(file, limit: BackupPiece.byteCountMax)
+      if let bytes, piece.matches(bytes) { return bytes }
+      throw BlocktreeError.backupDamaged(self.path(of: piece), bytes == nil ? .truncated : .checksumWrong, at: 0)
+    } catch let error as BlocktreeError where error.isBackupDamage {
+      await self.notes.record(piece.digest)
+      throw error
     }
-    guard piece.matches(bytes) else { throw BlocktreeError.backupDamaged(self.path(of: piece), .checksumWrong, at: 0) }
-    return bytes
   }
 
   /// The first bytes of a piece, which may be damaged; nil if the piece is missing.
@@ -358,7 +374,7 @@ package struct BackupStore: Sendable {
           needed.insert(list.digest)
           readLists.insert(list)
         }
-      } catch let error as BlocktreeError where error.reason == .backupDamaged {
+      } catch let error as BlocktreeError where error.isBackupDamage {
         obstacles.append(entry.id)
       }
     }
@@ -375,9 +391,6 @@ package struct BackupStore: Sendable {
     package var pieces: [String] = []
   }
 
-  /// The folder for damaged pieces.
-  private static let damagedFolder = "damaged"
-
   /// Reads each piece of each backup once, and moves damaged ones away. If the cluster still has their data, the next
   /// backup writes them again, which repairs all backups that need them. Call this inside ``withLock(_:)``.
   ///
@@ -392,8 +405,10 @@ package struct BackupStore: Sendable {
       let isSound = try await isReadOnly ? self.isIntact(piece) : self.verifyOrQuarantine(piece)
       byteCount += UInt64(piece.byteCount)
       progress?(byteCount)
-      if !isSound { damage.pieces.append(StoredBackup.relativePath(of: piece)) }
-      return isSound
+      if isSound { return true }
+      damage.pieces.append(StoredBackup.relativePath(of: piece))
+      await self.notes.record(piece.digest)
+      return false
     }
     let backups = try await self.listBackups()
     var lists: Set<BackupPiece> = []
@@ -429,7 +444,7 @@ package struct BackupStore: Sendable {
     do {
       _ = try await self.readVerifiedBytes(piece)
       return true
-    } catch let error as BlocktreeError where error.code == .dataLoss || error.isDiskReadError {
+    } catch let error as BlocktreeError where error.isBackupDamage {
       return false
     }
   }
@@ -437,37 +452,35 @@ package struct BackupStore: Sendable {
   /// Returns whether a piece is complete and unchanged. Moves a damaged piece away. Throws if the location itself
   /// cannot be read, for example because its disk is not connected: that is not damage.
   func verifyOrQuarantine(_ piece: BackupPiece) async throws -> Bool {
-    let file = StoredBackup.relativePath(of: piece)
-    let bytes: [UInt8]?
+    try await self.verifyOrQuarantine(piece.digest) == piece.byteCount
+  }
+
+  /// Returns the size of the piece with this digest; nil if it is missing, or was damaged and is moved away now.
+  func verifyOrQuarantine(_ digest: Digest32) async throws -> Int? {
+    let file: String = StoredBackup.relativePath(of: digest)
     do {
-      bytes = try await self.location.readWhole(file, limit: BackupPiece.byteCountMax)
-    } catch let error as BlocktreeError where error.reason == .backupDamaged || error.isDiskReadError {
-      // The file is too large, or the disk cannot read it. Move it away, so that the next backup writes it again. If
-      // the whole disk has failed, this fails, too.
-      try await self.location.setAside(file, as: "\(Self.damagedFolder)/\(StoredBackup.fileName(of: piece))")
-      return false
-    } catch let error as BlocktreeError where error.code == .dataLoss {
-      // The location is a directory of a domain, and no process there has the data of this piece any more.
+      guard let bytes = try await self.location.readWhole(file, limit: BackupPiece.byteCountMax) else { return nil }
+      if Digest32(sha256: bytes) == digest { return bytes.count }
+      try await self.location.write(bytes, to: StoredBackup.quarantinePath(of: digest))
       try await self.location.remove(file)
-      return false
+    } catch let error as BlocktreeError where error.isBackupDamage {
+      // The file is too large, or its disk or domain cannot read it. If the whole disk has failed, this fails, too.
+      try await self.location.setAside(file, as: StoredBackup.quarantinePath(of: digest))
     }
-    guard let bytes else { return false }
-    if piece.matches(bytes) { return true }
-    try await self.location.write(bytes, to: "\(Self.damagedFolder)/\(StoredBackup.fileName(of: piece))")
-    try await self.location.remove(file)
-    return false
+    await self.notes.record(digest)
+    return nil
   }
 }
 
 extension BlocktreeError {
   /// Whether a location refuses access: a domain by its permissions, or a local disk with EPERM, EACCES or EROFS.
-  fileprivate var isWriteProtection: Bool {
+  package var isWriteProtection: Bool {
     self.reason == .permissionDenied || self.reason == .localFile && ["1", "13", "30"].contains(self.metadata["errno"])
   }
 
-  /// Whether a local disk failed to return written data: EIO, EBADMSG or EUCLEAN.
-  var isDiskReadError: Bool {
-    self.reason == .localFile && ["5", "74", "117"].contains(self.metadata["errno"])
+  /// Whether a file of a backup is damaged, or its disk failed to return written data: EIO, EBADMSG or EUCLEAN.
+  package var isBackupDamage: Bool {
+    self.code == .dataLoss || self.reason == .localFile && ["5", "74", "117"].contains(self.metadata["errno"])
   }
 }
 
@@ -480,7 +493,7 @@ extension Digest32 {
   fileprivate func isIn(_ pass: Range<Int>) -> Bool { pass.contains(self.withUnsafeBytes { Int($0[0]) }) }
 
   /// Nil unless the text has 64 hexadecimal digits.
-  fileprivate init?(hexadecimal text: String) {
+  init?(hexadecimal text: String) {
     let digits = Array(text.utf8)
     guard digits.count == 2 * Digest32.byteCount else { return nil }
     var bytes: [UInt8] = []

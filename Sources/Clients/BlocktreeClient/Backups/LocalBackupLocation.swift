@@ -116,7 +116,10 @@ package final class LocalBackupLocation: BackupLocation {
     case ENOENT:
       let parent = LocalFile.split(path).directory
       guard parent != path, parent != "." else { throw BlocktreeError.localFile(path, ENOENT) }
-      return try self.makeFolder(parent) + self.makeFolder(path)
+      let made: [String] = try self.makeFolder(parent)
+      // The parent can be a symbolic link to a disk that is not there.
+      guard LocalFile.withPath(parent, { access($0, F_OK) }) == 0 else { throw BlocktreeError.localFile(parent, errno) }
+      return try made + self.makeFolder(path)
     default: throw BlocktreeError.localFile(path, errno)
     }
   }

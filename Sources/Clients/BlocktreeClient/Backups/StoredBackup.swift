@@ -24,8 +24,17 @@ package struct StoredBackup: Sendable {
   package static let descriptionFileByteCountMax = 64 << 20
   private static let listsPerMessage = 4_096
 
-  package static func relativePath(of piece: BackupPiece) -> String {
-    let name = Self.fileName(of: piece)
+  /// The folder to which damaged pieces are moved.
+  static let damagedFolder: String = "damaged"
+
+  static func quarantinePath(of digest: Digest32) -> String {
+    "\(self.damagedFolder)/\(self.hexadecimal(digest.bytes))"
+  }
+
+  package static func relativePath(of piece: BackupPiece) -> String { self.relativePath(of: piece.digest) }
+
+  static func relativePath(of digest: Digest32) -> String {
+    let name: String = self.hexadecimal(digest.bytes)
     return "\(Self.piecesFolder)/\(name.prefix(2))/\(name)"
   }
 

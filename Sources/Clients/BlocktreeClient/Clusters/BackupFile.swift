@@ -299,12 +299,26 @@ package final class BackupFileReader {
 
   private func nextItemsFromPieces() throws -> [[UInt8]]? {
     guard let piece = try self.separatePiecesReader?.pieceToRead() else { return nil }
-    let place = "\(LocalFile.split(self.path).directory)/\(StoredBackup.relativePath(of: piece))"
-    guard let bytes = try LocalFile.readWholeIfSmall(place, limit: BackupPiece.byteCountMax), piece.matches(bytes)
-    else {
-      throw BlocktreeError.backupDamaged(place, .checksumWrong, at: 0)
+    let place: String = "\(self.folder)/\(StoredBackup.relativePath(of: piece))"
+    let bytes: [UInt8]? = try self.readPieceFile(StoredBackup.relativePath(of: piece))
+    guard let bytes, piece.matches(bytes) else {
+      BackupDamageNotes.record(piece, inFolder: self.folder)
+      throw BlocktreeError.backupDamaged(place, bytes == nil ? .truncated : .checksumWrong, at: 0)
     }
     return try self.separatePiecesReader?.receivePieceReturningItems(bytes)
+  }
+
+  var folder: String { LocalFile.split(self.path).directory }
+  /// Nil for a complete file.
+  var storedBackup: StoredBackup? { self.separatePiecesReader?.backup }
+
+  /// Reads a file of the store; nil if it is missing or too large, or the disk cannot read it.
+  func readPieceFile(_ file: String) throws -> [UInt8]? {
+    do {
+      return try LocalFile.readWholeIfSmall("\(self.folder)/\(file)", limit: BackupPiece.byteCountMax)
+    } catch let error as BlocktreeError where error.code == .notFound || error.isBackupDamage {
+      return nil
+    }
   }
 
   /// A summary of the backup; nil before the end was read.
@@ -312,6 +326,12 @@ package final class BackupFileReader {
 
   /// Reads this many bytes; nil if the file ends earlier.
   private func bytes(_ count: Int) throws -> [UInt8]? {
+    let bytes: [UInt8] = try self.bytes(upTo: count)
+    return bytes.count == count ? bytes : nil
+  }
+
+  /// Reads the next bytes without verifying them: fewer at the end of the file.
+  func bytes(upTo count: Int) throws -> [UInt8] {
     var bytes: [UInt8] = []
     bytes.reserveCapacity(count)
     while bytes.count < count {
@@ -320,7 +340,7 @@ package final class BackupFileReader {
       bytes.append(contentsOf: piece)
       self.offset += UInt64(piece.count)
     }
-    return bytes.count == count ? bytes : nil
+    return bytes
   }
 }
 

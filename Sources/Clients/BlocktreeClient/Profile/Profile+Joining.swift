@@ -8,7 +8,7 @@ extension Profile {
   /// are new.
   private static let inheritedFiles = [
     FileName.root, FileName.authority, FileName.authorityKey, FileName.description, KnownIncarnations.fileName,
-    Self.backupPlansFile, MemberFile.name,
+    Self.backupPlansFile, Self.backupTargetsFile, MemberFile.name,
   ]
 
   /// Creates keys in a new profile directory, and returns the request for their credential in PEM. The private keys

@@ -3,6 +3,8 @@
 extension Profile {
   /// The file with the plans of `btrpc backup schedule`.
   package static let backupPlansFile = "backups.json"
+  /// The file with the identities of backup targets, and the damage that was found there.
+  package static let backupTargetsFile: String = "backup-targets.json"
 
   /// Reads a program's own file in a profile directory; nil if the file does not exist.
   package static func readApplicationFile(_ name: String, in directory: String) throws(ProfileError) -> String? {

@@ -82,9 +82,11 @@ extension ClusterRestoration {
     OwnerOnlyFiles.removeTree(temporary)
     do {
       if path != "-" { try await Self.requireRootGeneration(path) }
-      let (backup, term) = try await LocalFile.onThread {
-        try Self.importBackup(path, into: temporary, generation: generation, domain: root.domain)
+      let (backup, term, salvage) = try await LocalFile.onThread {
+        try self.importBackup(path, into: temporary, generation: generation, domain: root.domain)
       }
+      let losses: RestoreLosses? = try await salvage?.losses(
+        of: backup, BackupReaderKeys(root: root.root, agreement: rootKeys.agreement))
       var former = FormerCredentials()
       let made = try await self.reissueLostCredentials(
         temporary, of: backup, by: root, rootKeys, in: directory, term: term, &former, at: now)
@@ -100,7 +102,7 @@ extension ClusterRestoration {
         incarnation: warrant?.incarnation,
         recreatedProcess: RecreatedProcess(
           listen: made.addresses.listen, address: made.addresses.advertised, owner: made.owner?.path,
-          hasFormerKeys: made.owner?.hasFormerKeys ?? false))
+          hasFormerKeys: made.owner?.hasFormerKeys ?? false), losses: losses)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
       throw Self.userFacingError(error, path, place)

@@ -34,6 +34,8 @@ package struct ClusterRestoration: Sendable {
   let credentialValidityChoices: CredentialValidityChoices
   /// The settings for a process that is recreated.
   let processSettings: RecreatedProcessSettings
+  /// Whether to restore the intact files of a damaged backup, instead of failing.
+  package var skipsDamage: Bool = false
 
   /// Decisions of people about credentials in the backup.
   package struct CredentialValidityChoices: Sendable {
@@ -77,6 +79,8 @@ package struct ClusterRestoration: Sendable {
     package let incarnation: UInt64?
     /// The other parts of the node that were made; nil when the node had a credential before.
     package let recreatedProcess: RecreatedProcess?
+    /// Nil unless damage was to be skipped.
+    package let losses: RestoreLosses?
   }
 
   /// Added to the term of the backup. The terms of the former members cannot have grown by this much since then.
@@ -111,9 +115,11 @@ package struct ClusterRestoration: Sendable {
     let temporary = place + ".restoring"
     OwnerOnlyFiles.removeTree(temporary)
     do {
-      let (backup, term) = try await LocalFile.onThread {
-        try Self.importBackup(path, into: temporary, generation: generation, domain: identity.credential.domain)
+      let (backup, term, salvage) = try await LocalFile.onThread {
+        try self.importBackup(path, into: temporary, generation: generation, domain: identity.credential.domain)
       }
+      let losses: RestoreLosses? = try await salvage?.losses(
+        of: backup, BackupReaderKeys(root: identity.root, agreement: (rootKeys ?? identity.keys).agreement))
       if rootKeys != nil, generation != Generation.root.rawValue {
         try await self.copyOwnCredential(to: temporary, term: term)
       }
@@ -132,7 +138,7 @@ package struct ClusterRestoration: Sendable {
       return Result(
         backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList,
         process: identity.credential.path,
-        incarnation: warrant?.incarnation, recreatedProcess: nil)
+        incarnation: warrant?.incarnation, recreatedProcess: nil, losses: losses)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
       throw Self.userFacingError(error, path, place)
@@ -198,9 +204,9 @@ package struct ClusterRestoration: Sendable {
   }
 
   /// Imports the whole file. Returns the term with which the new cluster begins.
-  static func importBackup(
+  func importBackup(
     _ path: String, into directory: String, generation: UInt64, domain: DomainID
-  ) throws -> (backup: BackupSummary, term: UInt64) {
+  ) throws -> (backup: BackupSummary, term: UInt64, salvage: BackupSalvage?) {
     let reader = try BackupFileReader(path)
     let header = reader.header
     guard Digest32(bytes: header.domain) == domain.digest else {
@@ -221,6 +227,24 @@ package struct ClusterRestoration: Sendable {
     let snapshot = try StoreFromSnapshotBuilder.beginOrResume(
       at: directory, configuration, index: LogIndex(header.index), term: header.term)
     defer { snapshot.releaseDirectory() }
+    var salvage: BackupSalvage? = self.skipsDamage ? BackupSalvage() : nil
+    let summary: BackupSummary
+    do {
+      summary =
+        try salvage?.copy(reader, sectorSize: configuration.sectorSize, to: snapshot)
+        ?? Self.copy(reader, path, to: snapshot)
+    } catch let error as BlocktreeError where error.reason == .backupDamaged {
+      throw NodeError.malformed(
+        error.metadata["path"] ?? path,
+        why: "\(BackupFault.sentence(of: error)); to restore the intact files, add --skip-damaged")
+    }
+    try snapshot.finish(hardState: LogTermAndVote(term: term))
+    return (summary, term, salvage)
+  }
+
+  private static func copy(
+    _ reader: BackupFileReader, _ path: String, to snapshot: StoreFromSnapshotBuilder
+  ) throws -> BackupSummary {
     while let encoded = try reader.next() {
       var items: [SnapshotItem] = []
       for bytes in encoded {
@@ -233,8 +257,7 @@ package struct ClusterRestoration: Sendable {
     }
     // Only a file that was read to its end has a summary. Without one, the backup is incomplete.
     guard let summary = reader.summaryAtEnd else { throw NodeError.malformed(path, why: "it is incomplete") }
-    try snapshot.finish(hardState: LogTermAndVote(term: term))
-    return (summary, term)
+    return summary
   }
 
   /// - Parameters:

@@ -3,7 +3,7 @@
 internal import Trees
 package import BlocktreeClient
 internal import FoundationEssentials
-internal import Trust
+package import Trust
 
 /// A scheduled backup and its last results: one entry of `backups.json` in a profile.
 package struct BackupPlan: Codable, Hashable, Sendable {
@@ -33,6 +33,8 @@ package struct BackupPlan: Codable, Hashable, Sendable {
     package var trialProblem: String?
     /// Why the last run failed.
     package var problem: String?
+    /// True if backups have damage that a reader or a backup has found, and that is not repaired yet.
+    package var hasDamage: Bool?
 
     package init() {}
   }
@@ -44,7 +46,7 @@ package struct BackupPlan: Codable, Hashable, Sendable {
 
   /// A directory of the backed-up cluster; nil for the cluster of the profile's first process. Parses ``path``, which
   /// may also be a URI.
-  var directory: TreePath? {
+  package var directory: TreePath? {
     self.path.flatMap { RemotePath(argument: $0) }.flatMap { try? TreePath(parsing: $0.pathInDomain) }
   }
 

@@ -94,6 +94,8 @@ package struct RetentionCandidate: Sendable {
   package var coverage: BackupCoverage = BackupCoverage(term: 0, index: 0, mayBeStale: false)
   /// Whether the backup lacks data that no process had any more.
   package var lacksData: Bool = false
+  /// Whether the backup needs a piece that is damaged at the target.
+  package var isDamaged: Bool = false
 
   package init(id: String, cluster: BackedUpCluster, time: Timestamp) {
     self.id = id
@@ -120,7 +122,8 @@ extension BackupRetention {
   ) -> [String] {
     Dictionary(grouping: backups) { $0.cluster }.flatMap { owner, backups -> [String] in
       if let cluster, owner != cluster { return [] }
-      let kept = self.idsToKeep(backups.sorted { $0.time < $1.time })
+      let sorted: [RetentionCandidate] = backups.sorted { $0.time < $1.time }
+      let kept: Set<String> = self.idsToKeep(sorted).union(self.idsToKeep(sorted.filter { !$0.isDamaged }))
       return backups.map(\.id).filter { !kept.contains($0) && $0 != newBackupID }
     }.sorted()
   }

@@ -10,7 +10,7 @@ extension Diagnosis {
     guard let plans = facts.backups else { return [] }
     if plans.isEmpty { return self.noScheduledBackups(facts) }
     return plans.flatMap { plan in
-      [self.failedTrial(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)].compactMap {
+      [self.damage(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)].compactMap {
         $0
       }
     }
@@ -37,11 +37,14 @@ extension Diagnosis {
     }
   }
 
-  private static func failedTrial(_ plan: BackupPlan) -> Finding? {
-    guard let problem = plan.memory.trialProblem else { return nil }
+  private static func damage(_ plan: BackupPlan) -> Finding? {
+    guard plan.memory.trialProblem != nil || plan.memory.hasDamage == true else { return nil }
+    let problem: String =
+      plan.memory.trialProblem.map { "the last trial of the backups at \(plan.target) failed: \($0)" }
+      ?? "backups at \(plan.target) are damaged"
     let target = ShellWord.quoted(plan.target)
     return Finding(
-      .critical, [plan.target], "the last trial of the backups at \(plan.target) failed: \(problem)",
+      .critical, [plan.target], problem,
       "make another backup, which repairs what it can, and check what is left",
       "btrpc backup create\(self.pathOption(plan.path ?? "/")) \(target); btrpc backup verify \(target)")
   }

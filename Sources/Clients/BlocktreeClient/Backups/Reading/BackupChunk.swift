@@ -17,10 +17,23 @@ struct KeyedBackupItem: Sendable {
 struct BackupChunk: Sendable {
   /// From the position of this chunk to that of the next one, as defined by the ``BackupChunkSource``.
   let positions: Range<UInt64>
-  /// At least one, in ascending order.
+  /// In ascending order. At least one, unless the chunk is damaged.
   let items: [KeyedBackupItem]
   /// The size of all items.
   let byteCount: Int
+  /// If set, items may be missing or wrong, and only their signatures and integrity trees can tell.
+  private(set) var damage: BlocktreeError?
+
+  /// The items of a damaged piece, as far as their lengths and keys are plausible.
+  init(_ positions: Range<UInt64>, remains: [UInt8], damage: BlocktreeError) {
+    var fields: BackupItem.BinaryFieldReader = BackupItem.BinaryFieldReader(bytes: remains[...])
+    var items: [KeyedBackupItem] = []
+    while let count = fields.number(4), count > 0, let bytes = fields.take(Int(count)) {
+      if let item = KeyedBackupItem(Array(bytes)) { items.append(item) }
+    }
+    items.sort { $0.key.lexicographicallyPrecedes($1.key) }
+    (self.positions, self.items, self.byteCount, self.damage) = (positions, items, remains.count, damage)
+  }
 
   /// - Parameter items: the encoded items, at least one.
   init(_ positions: Range<UInt64>, _ items: [[UInt8]]) throws(BackupFault) {
@@ -72,6 +85,6 @@ protocol BackupChunkSource: Sendable {
   /// The start of the first chunk at or after a position; nil if there is none. May skip damaged chunks.
   func start(atOrAfter position: UInt64, verifying: Bool) async throws -> BackupChunkStart?
 
-  /// The first chunk at or after a position, verified; nil if there is none.
+  /// The first chunk at or after a position, verified or with its damage; nil if there is none.
   func chunk(atOrAfter position: UInt64) async throws -> BackupChunk?
 }

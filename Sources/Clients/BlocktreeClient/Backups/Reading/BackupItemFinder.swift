@@ -41,6 +41,7 @@ final class BackupItemFinder: Sendable {
   func forEachRecord(_ body: (KeyedBackupItem) async throws -> Void) async throws {
     var position: UInt64 = 0
     while let chunk = try await self.source.chunk(atOrAfter: position) {
+      if let damage = chunk.damage { throw damage }
       for item in chunk.items {
         guard item.key.first == BackupItem.Kind.record.rawValue else { return }
         try await body(item)
@@ -70,14 +71,18 @@ final class BackupItemFinder: Sendable {
   ) async throws -> [KeyedBackupItem] {
     var found: [KeyedBackupItem] = []
     var position = position
-    while let chunk = try await self.chunk(atOrAfter: position) {
+    var damage: BlocktreeError?
+    search: while let chunk = try await self.chunk(atOrAfter: position) {
+      damage = damage ?? chunk.damage
       for item in chunk.items[chunk.index(atOrAfter: prefix)...] {
-        guard item.key.starts(with: prefix) else { return found }
+        guard item.key.starts(with: prefix) else { break search }
         found.append(item)
         if isLast(item) { return found }
       }
       position = chunk.positions.upperBound
     }
+    // A damaged chunk does not prove that an item is absent.
+    if let damage { throw damage }
     return found
   }
 

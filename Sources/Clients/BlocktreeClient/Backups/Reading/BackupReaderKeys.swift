@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FoundationEssentials
-internal import Trust
+package import Trust
 
 /// The keys for reading files in a backup: those of a person, or those of the domain's root.
 ///
@@ -13,7 +13,7 @@ package struct BackupReaderKeys: Sendable {
   /// The id of the domain, without `bt://`.
   package var domain: String { self.root.domain.description }
 
-  init(root: RootCertificate, agreement: AgreementPrivateKey) {
+  package init(root: RootCertificate, agreement: AgreementPrivateKey) {
     self.root = root
     self.agreement = agreement
   }

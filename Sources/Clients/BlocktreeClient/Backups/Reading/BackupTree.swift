@@ -86,7 +86,7 @@ package final class BackupTree: Sendable {
       if includesInfo {
         do {
           info = FileInfo(try await self.found(entry, in: directory).record)
-        } catch let error as BlocktreeError where error.code == .dataLoss {
+        } catch let error as BlocktreeError where error.isBackupDamage {
           isDamaged = true
         } catch let error as BlocktreeError where error.reason == .noBackups {
           // Another cluster stores this file, and has no backup. Continue with the other files.

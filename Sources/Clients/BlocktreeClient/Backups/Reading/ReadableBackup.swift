@@ -21,37 +21,61 @@ package struct ReadableBackup: Sendable {
     (self.id, self.summary, self.chunks) = (id, backup.summary, StoredBackupChunks(backup, in: store))
   }
 
-  private init(_ name: String, _ chunks: BackupFileChunks) {
-    (self.id, self.summary, self.chunks) = (name, chunks.summary, chunks)
+  init(_ name: String, _ summary: BackupSummary, _ chunks: any BackupChunkSource) {
+    (self.id, self.summary, self.chunks) = (name, summary, chunks)
   }
 
-  /// The backups at a location: those in a store, oldest first, without damaged ones; or a single file, which is a
+  /// The backups at a location: those in a store, oldest first; or a single file, which is a
   /// complete backup or the description of a stored one.
   ///
   /// - Throws: ``BlocktreeError`` with the reason ``BlocktreeError/Reason/noBackups`` or
   ///   ``BlocktreeError/Reason/backupDamaged``.
-  package static func all(at location: any BackupLocation) async throws -> [ReadableBackup] {
-    if let file = try await self.singleFile(at: location) { return [file] }
-    let store = try await BackupStore.open(location)
-    return try await store.listBackups().compactMap { entry in
-      guard case .success(let backup) = entry.backup else { return nil }
-      return ReadableBackup(entry.id, backup, in: store)
+  package static func all(
+    at location: any BackupLocation, observer: BackupDamageNotes.Observer? = nil
+  ) async throws -> BackupCatalog {
+    guard let file = try await self.singleFile(at: location, observer: observer) else {
+      return try await self.all(in: try await BackupStore.open(location, observer: observer))
     }
+    return BackupCatalog(readable: [file])
+  }
+
+  /// The backups in a store, oldest first.
+  package static func all(in store: BackupStore) async throws -> BackupCatalog {
+    var catalog: BackupCatalog = BackupCatalog()
+    for entry in try await store.listBackups() {
+      switch entry.backup {
+      case .success(let backup): catalog.readable.append(ReadableBackup(entry.id, backup, in: store))
+      case .failure(let error): catalog.unreadable.append((entry.id, error))
+      }
+    }
+    return catalog
   }
 
   /// The backup in a single file, which is complete or describes a stored one; nil if the location is not a file.
   ///
-  /// - Throws: as ``all(at:)``.
-  package static func singleFile(at location: any BackupLocation) async throws -> ReadableBackup? {
+  /// - Throws: as ``all(at:observer:)``.
+  package static func singleFile(at location: any BackupLocation, observer: BackupDamageNotes.Observer? = nil)
+    async throws -> ReadableBackup?
+  {
     guard let (folder, name, byteCount) = try await location.asFile() else { return nil }
     if BackupFormat.isStoreFileBeginning(try await folder.read(name, at: 0, count: BackupFormat.beginning().count)),
       let bytes = try await folder.readWhole(name, limit: StoredBackup.descriptionFileByteCountMax)
     {
-      let store = try await BackupStore.open(folder)
+      let store = try await BackupStore.open(folder, observer: observer)
       return ReadableBackup(name, try StoredBackup(bytes, path: location.storePath), in: store)
     }
-    return ReadableBackup(name, try await BackupFileChunks(name, at: folder, byteCount: byteCount))
+    let chunks: BackupFileChunks = try await BackupFileChunks(name, at: folder, byteCount: byteCount)
+    return ReadableBackup(name, chunks.summary, chunks)
   }
+}
+
+/// All backups at some locations.
+package struct BackupCatalog: Sendable {
+  package var readable: [ReadableBackup]
+  /// The backups whose own files are damaged or too new. Their clusters are unknown.
+  package var unreadable: [(id: String, error: BlocktreeError)] = []
+
+  package init(readable: [ReadableBackup] = []) { self.readable = readable }
 }
 
 /// Chooses the backups for reading files as of one time: one for each cluster.
@@ -59,7 +83,7 @@ package struct BackupChoice: Sendable {
   /// In the order in which they were made.
   private let backups: [ReadableBackup]
   /// The latest time of a backup; nil for no limit.
-  private let limit: Timestamp?
+  package let limit: Timestamp?
 
   /// The backups of several clusters are made one after the other, and their times come from different clocks. So
   /// backups that were made up to an hour after the named one are used together with it.

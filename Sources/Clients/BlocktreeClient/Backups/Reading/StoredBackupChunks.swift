@@ -36,7 +36,7 @@ final class StoredBackupChunks: BackupChunkSource {
     for _ in 0..<Self.skippedPieceCountMax {
       do {
         return try await self.start(at: position, verifying: verifying)
-      } catch let error as BlocktreeError where error.code == .dataLoss || error.isDiskReadError {
+      } catch let error as BlocktreeError where error.isBackupDamage {
         // The search may not need this piece. If it does, reading the chunk reports the damage.
         position += 1
       }
@@ -53,19 +53,33 @@ final class StoredBackupChunks: BackupChunkSource {
       return BackupChunkStart(position: position, key: item.sortKey)
     }
     return try await self.chunk(atOrAfter: position).flatMap { chunk in
-      chunk.items.first.map { BackupChunkStart(position: position, key: $0.key) }
+      if let damage = chunk.damage { throw damage }
+      return chunk.items.first.map { BackupChunkStart(position: position, key: $0.key) }
     }
   }
 
   func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
     guard let piece = try await self.piece(at: position) else { return nil }
-    let bytes = try await self.store.readVerifiedBytes(piece)
+    let bytes: [UInt8]
+    do { bytes = try await self.store.readVerifiedBytes(piece) } catch let error as BlocktreeError
+      where error.isBackupDamage
+    {
+      return BackupChunk(position..<position + 1, remains: await self.remains(of: piece), damage: error)
+    }
     do throws(BackupFault) {
       guard let items = BackupPiece.items(bytes) else { throw .itemMalformed }
       return try BackupChunk(position..<position + 1, items)
     } catch {
       throw BlocktreeError.backupDamaged(self.store.path(of: piece), error, at: 0)
     }
+  }
+
+  /// The bytes of a damaged piece; empty if they cannot be read.
+  private func remains(of piece: BackupPiece) async -> [UInt8] {
+    for file in [StoredBackup.relativePath(of: piece), StoredBackup.quarantinePath(of: piece.digest)] {
+      if let bytes = try? await self.store.location.readWhole(file, limit: BackupPiece.byteCountMax) { return bytes }
+    }
+    return []
   }
 
   private func piece(at position: UInt64) async throws -> BackupPiece? {

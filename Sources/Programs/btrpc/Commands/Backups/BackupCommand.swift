@@ -35,7 +35,8 @@ struct BackupCreate: ClientCommand {
     commandName: "create",
     abstract: "Make a backup now.",
     discussion: """
-      The target is created if it does not exist. Only the owner of the directory that the cluster serves can do this. \
+      The target is created at its first use, and the profile remembers it. Later, an empty folder at its path counts as \
+      an unplugged disk. Only the owner of the directory that the cluster serves can make backups. \
       If a backup is interrupted, the next one continues it.
 
       EXAMPLES:
@@ -47,6 +48,7 @@ struct BackupCreate: ClientCommand {
   @OptionGroup var options: GlobalOptions
   @OptionGroup var scope: ClusterScope
   @OptionGroup var target: BackupTargetOptions
+  @OptionGroup var creation: NewTargetOption
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -61,6 +63,8 @@ struct BackupCreate: ClientCommand {
     var mayBeStale: Bool
     /// The ids of files that lack data, because no process had it any more; nil if the backup is whole.
     var damagedFiles: [String]?
+    /// Other backups with damage that this one could not repair.
+    var damagedBackups: [String]
   }
 
   func run(_ client: Client) async throws {
@@ -73,8 +77,9 @@ struct BackupCreate: ClientCommand {
     do {
       made = try await self.target.target.withOpenTarget(client, profile: self.target.targetProfile, self.options) {
         try await BackupStore.requireOtherCluster($0, isOutside: domain, generation: generation)
-        let store = try await BackupStore.openOrCreate(at: $0)
-        return try await store.withLock { try await store.add(cluster, progress: note) }
+        let target: RememberedTarget = self.target.remembered(self.options)
+        let store: BackupStore = try await target.open($0, for: domain, self.creation.admission)
+        return try await store.withLock { try await target.add(cluster, to: store, progress: note) }
       }
     } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
       // The target is full. Do not remove old backups to make space: the user must decide which ones.
@@ -85,11 +90,15 @@ struct BackupCreate: ClientCommand {
     progress.finish()
     let summary = made.summary
     defer { StaleBackupReport.printWarning(made.id, summary) }
+    if !made.damagedBackups.isEmpty {
+      CommandOutput.printError(Terminal.escaped("btrpc: \(BackupText.unrepairedWarning(made.damagedBackups))"))
+    }
     if self.options.json {
       return try JSONOutput.print(
         Report(
           id: made.id, records: summary.recordCount, bytes: summary.itemByteCount, newBytes: made.newByteCount,
-          readBytes: made.readByteCount, mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary)))
+          readBytes: made.readByteCount, mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary),
+          damagedBackups: made.damagedBackups))
     }
     try CommandOutput.printLine(
       Terminal.escaped(
@@ -133,6 +142,8 @@ struct BackupList: AsyncParsableCommand {
   private struct ListedBackup: Encodable {
     var id: String
     var isReadable: Bool
+    /// Whether the backup is unreadable, or needs a piece with known damage.
+    var isDamaged: Bool
     var domain: String?
     var generation: UInt64?
     var process: String?
@@ -153,11 +164,12 @@ struct BackupList: AsyncParsableCommand {
       let list = BackupFileList(path: path, options: self.options, target: self.target, reading: self.reading)
       return self.listsVersions ? try await list.printVersions() : try await list.printFiles()
     }
-    let (backups, trials) = try await self.backups()
+    let (backups, trials, damaged) = try await self.backups()
     let reports = backups.map { id, summary in
       let trial = trials.first { $0.id == id }
       return ListedBackup(
-        id: id, isReadable: summary != nil, domain: summary?.domain, generation: summary?.generation,
+        id: id, isReadable: summary != nil, isDamaged: summary == nil || damaged.contains(id), domain: summary?.domain,
+        generation: summary?.generation,
         process: summary?.process, time: summary.map { "\(Timestamp(nanoseconds: $0.nanoseconds))" },
         records: summary?.recordCount, bytes: summary?.itemByteCount, mayBeStale: summary?.mayBeStale,
         restored: trial.map { "\(Timestamp(seconds: $0.time, fraction: 0))" }, problem: trial?.problem,
@@ -174,20 +186,21 @@ struct BackupList: AsyncParsableCommand {
     for line in table { try CommandOutput.printLine(Terminal.escaped(line)) }
   }
 
-  /// The ids and summaries of the backups, and the results of trials. A damaged backup has no summary.
-  private func backups() async throws -> ([(id: String, summary: BackupSummary?)], [BackupTrialResult]) {
+  /// The ids and summaries of the backups, the results of trials, and the ids of backups with damaged pieces. An
+  /// unreadable backup has no summary.
+  private func backups() async throws -> ([(id: String, summary: BackupSummary?)], [BackupTrialResult], [String]) {
     try await self.target.target.withOpenTarget(nil, profile: self.target.targetProfile, self.options) { place in
-      if let file = try await ReadableBackup.singleFile(at: place) { return ([(file.id, file.summary)], []) }
+      if let file = try await ReadableBackup.singleFile(at: place) { return ([(file.id, file.summary)], [], []) }
       let store = try await BackupStore.open(place)
       let backups = try await store.listBackups().map { entry in
         (id: entry.id, summary: (try? entry.backup.get())?.summary)
       }
-      return (backups, try await BackupTrialResult.all(store))
+      return (backups, try await BackupTrialResult.all(store), try await BackupHealing(store).damagedBackups())
     }
   }
 
   private static func trialStatus(_ report: ListedBackup) -> String {
-    if !report.isReadable { return "damaged" }
+    if report.isDamaged, report.problem == nil || !report.isReadable { return "damaged" }
     let result = report.problem ?? report.restored.map { "restored \($0.prefix(10))" }
     let loss = report.damagedFiles.map { "lacks data of \(Diagnosis.list($0))" }
     let staleness = report.mayBeStale == true ? StaleBackupReport.label : nil
@@ -255,7 +268,7 @@ struct BackupVerify: AsyncParsableCommand {
     let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
     let (summary, stale, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
-        let (id, backup) = try await Self.chooseBackup(wanted, in: store)
+        let (id, backup, _) = try await Self.chooseBackup(wanted, in: store)
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
           id, backup, in: temporary, isReadOnly: isReadOnly, progress: note)
@@ -264,6 +277,7 @@ struct BackupVerify: AsyncParsableCommand {
     }
     progress.finish()
     self.recordTrialInPlans(trialResult)
+    self.target.remembered(self.options).setHasDamage(!damage.backups.isEmpty)
     let report = Report(
       restored: trialResult.id, isWell: trialResult.problem == nil, problem: trialResult.problem,
       damagedBackups: damage.backups,
@@ -284,18 +298,25 @@ struct BackupVerify: AsyncParsableCommand {
     if !report.isWell { throw ExitCode.failure }
   }
 
-  static func chooseBackup(_ id: String?, in store: BackupStore) async throws -> (String, StoredBackup) {
+  /// The named backup, or the last one. Warns of newer ones that it skips.
+  static func chooseBackup(_ id: String?, in store: BackupStore) async throws -> (
+    String, StoredBackup, skipsUnreadable: Bool
+  ) {
     if let id {
       guard let backup = try await store.backup(id) else {
         throw CommandFailure("\(store.location.storePath) has no backup \(id); see 'btrpc backup list'")
       }
-      return (id, backup)
+      return (id, backup, false)
     }
-    if let last = try await store.readableBackups().last?.backup.summary,
+    let catalog: BackupCatalog = try await ReadableBackup.all(in: store)
+    if let last = catalog.readable.last,
       let best = BackupStore.mostRecent(of: try await store.backups(of: last.domain, generation: last.generation))
     {
-      return best
+      let skipped: SkippedBackups = SkippedBackups(in: catalog, used: catalog.readable.filter { $0.id == best.id })
+      skipped.printWarnings()
+      return (best.id, best.backup, skipped.hasUnreadable)
     }
+    SkippedBackups(in: catalog, used: nil).printWarnings()
     throw CommandFailure("\(store.location.storePath) has no readable backup")
   }
 }
@@ -308,6 +329,8 @@ struct BackupExport: AsyncParsableCommand {
     discussion: """
       Use this to carry a backup elsewhere, or to restore one that is kept in a domain, which 'btnode restore' cannot \
       read. The file has the format of 'btrpc cluster backup'.
+
+      Exit status: also 1 if the file was written, but a newer backup was skipped because it is damaged.
 
       EXAMPLES:
         btrpc backup export bt:///home/backups saved
@@ -325,12 +348,13 @@ struct BackupExport: AsyncParsableCommand {
 
   func run() async throws {
     let (wanted, file) = (self.id, self.file)
-    let id = try await self.target.withStore(self.options) { store in
-      let (id, backup) = try await BackupVerify.chooseBackup(wanted, in: store)
+    let (id, skipsUnreadable) = try await self.target.withStore(self.options) { store in
+      let (id, backup, skipsUnreadable) = try await BackupVerify.chooseBackup(wanted, in: store)
       _ = try await store.export(backup, toFile: file)
       StaleBackupReport.printWarning(id, backup.summary)
-      return id
+      return (id, skipsUnreadable)
     }
     if file != "-" { try CommandOutput.printLine(Terminal.escaped("wrote \(id) to \(file)")) }
+    if skipsUnreadable { throw ExitCode.failure }
   }
 }

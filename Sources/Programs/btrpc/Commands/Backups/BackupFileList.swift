@@ -13,13 +13,12 @@ struct BackupFileList: Sendable {
 
   /// Prints the entries of a directory, or a single file, like `btrpc ls -l`.
   func printFiles() async throws {
-    let rows = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
-      let tree = try self.reading.tree(keys, backups)
-      defer { StaleBackupReport.printWarnings(tree) }
-      return try await withErrorPath(self.path.text) {
-        try await self.rows(BackupDownloadSource(tree: tree, domain: keys.domain))
-      }
+    try await self.reading.withFiles(at: self.target, self.options) { source in
+      try self.print(try await withErrorPath(self.path.text) { try await self.rows(source) })
     }
+  }
+
+  private func print(_ rows: [Ls.Row]) throws {
     if self.options.json {
       var array = JSONArrayWriter()
       for row in rows { try array.append(FileJSON(path: row.path, entry: row.entry, target: row.target)) }
@@ -27,17 +26,19 @@ struct BackupFileList: Sendable {
     } else {
       for line in Ls.table(rows) { try CommandOutput.printLine(line) }
     }
-    let unknown = rows.filter { $0.entry.info == nil }
-    if unknown.isEmpty { return }
+    let problems: [String] = rows.compactMap { row in Self.problem(row).map { "btrpc: \(row.path): \($0)" } }
+    if problems.isEmpty { return }
     CommandOutput.flushQuietly()
-    for row in unknown {
-      CommandOutput.printError(
-        Terminal.escaped(
-          row.entry.isDamaged
-            ? "btrpc: \(row.path): it is damaged in the backup"
-            : "btrpc: \(row.path): there is no backup of its cluster from that time; name another target with --with"))
-    }
+    for problem in problems { CommandOutput.printError(Terminal.escaped(problem)) }
     throw ExitCode.failure
+  }
+
+  private static func problem(_ row: Ls.Row) -> String? {
+    if row.entry.isDamaged { return "it is damaged in the backup" }
+    if row.entry.info == nil {
+      return "there is no backup of its cluster from that time; name another target with --with"
+    }
+    return row.entry.type == .symbolicLink && row.target == nil ? "the target of the link cannot be read" : nil
   }
 
   private func rows(_ source: BackupDownloadSource) async throws -> [Ls.Row] {
@@ -70,10 +71,10 @@ struct BackupFileList: Sendable {
 
   /// Prints all versions of a file in the backups, oldest first.
   func printVersions() async throws {
-    let (found, isDamaged) = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
+    let (found, isIncomplete) = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
       try await self.versions(keys, backups)
     }
-    guard !found.isEmpty || isDamaged else {
+    guard !found.isEmpty || isIncomplete else {
       throw CommandFailure("\(self.path): no backup contains this file, or you have no key for it")
     }
     for (backup, _) in found { StaleBackupReport.printWarning(backup.id, backup.summary) }
@@ -90,32 +91,38 @@ struct BackupFileList: Sendable {
         try CommandOutput.printLine(Terminal.escaped(line))
       }
     }
-    if isDamaged { throw ExitCode.failure }
+    if isIncomplete { throw ExitCode.failure }
   }
 
   private func versions(
-    _ keys: BackupReaderKeys, _ backups: [ReadableBackup]
-  ) async throws -> (found: [(backup: ReadableBackup, info: FileInfo)], isDamaged: Bool) {
+    _ keys: BackupReaderKeys, _ catalog: BackupCatalog
+  ) async throws -> (found: [(backup: ReadableBackup, info: FileInfo)], isIncomplete: Bool) {
     var found: [(backup: ReadableBackup, info: FileInfo)] = []
-    var isDamaged = false
+    let limit: Timestamp? = self.reading.at?.end(now: .now)
+    let skipped: SkippedBackups = SkippedBackups(in: catalog, used: self.reading.id == nil ? nil : [], notAfter: limit)
+    skipped.printWarnings()
+    var isIncomplete: Bool = skipped.hasUnreadable
+    var unsearched: [BlocktreeError] = []
     var missingBackup: BlocktreeError?
     for choice in BackupChoice.each(
-      of: backups, of: keys.domain, id: self.reading.id, notAfter: self.reading.at?.end(now: .now))
+      of: catalog.readable, of: keys.domain, id: self.reading.id, notAfter: limit)
     {
       let source = BackupDownloadSource(tree: self.reading.tree(keys, choice), domain: keys.domain)
       let info: FileInfo
       do {
         info = try await source.stat(self.path.text, followsLink: true)
       } catch let error as BlocktreeError where [.notFound, .notDirectory, .noKey].contains(error.reason) {
+        if error.reason == .noKey { unsearched.append(error) }
         continue
       } catch let error as BlocktreeError where error.reason == .noBackups {
         // The backup is older than the directory that the user has identified, or one of its cluster is missing.
         missingBackup = error
+        if error.metadata["generation"] != nil { unsearched.append(error) }
         continue
-      } catch let error as BlocktreeError where error.code == .dataLoss {
+      } catch let error as BlocktreeError where error.isBackupDamage {
         // Other backups may have the file.
         CommandOutput.printError(ErrorText.line(for: PathFailure(path: self.path.text, error: error)))
-        isDamaged = true
+        isIncomplete = true
         continue
       }
       // A change of attributes alone is not a new version.
@@ -126,9 +133,14 @@ struct BackupFileList: Sendable {
         found.append((backup, info))
       }
     }
-    if found.isEmpty, !isDamaged, let missingBackup {
+    if found.isEmpty, !isIncomplete, let missingBackup {
       throw PathFailure(path: self.path.text, error: missingBackup)
     }
-    return (found, isDamaged)
+    if !found.isEmpty, let error = unsearched.last {
+      CommandOutput.printError(
+        "btrpc: \(unsearched.count) of the backups could not be searched: \(ErrorText.sentence(for: error))")
+      isIncomplete = true
+    }
+    return (found, isIncomplete)
   }
 }

@@ -20,6 +20,8 @@ struct BackupGet: AsyncParsableCommand {
 
       The target can also be a single file from 'btrpc cluster backup' or 'btrpc backup export'.
 
+      Exit status: 1 if a file could not be copied, or if a newer backup was skipped because it is damaged.
+
       EXAMPLES:
         btrpc backup get /mnt/disk/backups /home/ann/letter.txt --at yesterday
         btrpc backup get /mnt/disk/backups /home/ann/photos restored --at 2026-12-20
@@ -57,22 +59,15 @@ struct BackupGet: AsyncParsableCommand {
   func run() async throws {
     let sources = try self.sourceArguments.map(RemotePath.parse)
     let destination = self.paths.count == 1 ? "." : self.paths.last ?? "."
-    let hasFailed = try await self.reading.withBackups(at: self.target, self.options) { keys, backups in
-      let source = BackupDownloadSource(tree: try self.reading.tree(keys, backups), domain: keys.domain)
-      defer { StaleBackupReport.printWarnings(source.tree) }
+    try await self.reading.withFiles(at: self.target, self.options) { source in
       guard destination == "-" else { return try await self.copy(sources, to: destination, source) }
       for path in sources {
         try await StandardOutputErrors.translate(for: path.text) { try await source.printFile(path.text) }
       }
-      return false
     }
-    if hasFailed { throw ExitCode.failure }
   }
 
-  /// Returns whether a file could not be copied.
-  private func copy(_ sources: [RemotePath], to destination: String, _ source: BackupDownloadSource) async throws
-    -> Bool
-  {
+  private func copy(_ sources: [RemotePath], to destination: String, _ source: BackupDownloadSource) async throws {
     let tree = source.tree
     let pairs = try await DownloadCopy.pairs(sources, to: destination) { path in
       try await withErrorPath(path.text) { try await source.stat(path.text, followsLink: true).type == .directory }
@@ -96,6 +91,6 @@ struct BackupGet: AsyncParsableCommand {
       try CommandOutput.printLine(
         Terminal.escaped("copied \(count == 1 ? "1 file" : "\(count) files") from \(times.joined(separator: "; "))"))
     }
-    return results.hasFailed
+    if results.hasFailed { throw ExitCode.failure }
   }
 }

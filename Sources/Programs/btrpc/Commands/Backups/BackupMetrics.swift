@@ -29,8 +29,8 @@ struct BackupMetrics {
       family("trial_late_time_seconds", "After when the next trial is late, in seconds since 1970.") {
         BackupPlan.overdueTime($0.trialEvery, last: $0.memory.lastTrial ?? $0.since)
       },
-      family("damaged", "1 when the last trial has failed; 'btrpc doctor' says why.") {
-        $0.memory.trialProblem == nil ? 0 : 1
+      family("damaged", "1 when the last trial has failed, or damage is known; 'btrpc doctor' says why.") {
+        $0.memory.trialProblem == nil && $0.memory.hasDamage != true ? 0 : 1
       },
     ]
   }

@@ -72,7 +72,9 @@ extension BackupStore {
     dryRun: Bool = false
   ) async throws -> (removed: [String], RemovalResult) {
     let now = Timestamp.now
-    let backups = try await self.listBackups().compactMap { entry -> RetentionCandidate? in
+    let damaged: Set<String> = Set(try await BackupHealing(self).damagedBackups(checksLists: true))
+    let entries: [BackupEntry] = try await self.listBackups()
+    let backups = entries.compactMap { entry -> RetentionCandidate? in
       // Skip unreadable backups: their cluster and time are unknown, so the user must decide.
       guard let summary = try? entry.backup.get().summary else { return nil }
       var candidate = RetentionCandidate(
@@ -80,11 +82,14 @@ extension BackupStore {
         madeAt: summary.nanoseconds, now: now)
       candidate.coverage = BackupCoverage(summary)
       candidate.lacksData = !summary.damagedFiles.isEmpty
+      candidate.isDamaged = damaged.contains(entry.id)
       return candidate
     }
     let removed = retention.backupsToRemove(from: backups, of: cluster, sparing: newBackupID)
-    if dryRun { return (removed, RemovalResult()) }
-    return (removed, try await self.remove(removed))
+    guard dryRun else { return (removed, try await self.remove(removed)) }
+    var removal: RemovalResult = RemovalResult()
+    removal.obstacles = entries.filter { (try? $0.backup.get()) == nil }.map(\.id)
+    return (removed, removal)
   }
 
   /// Checks all stored data, and restores one backup as a trial. Call it within ``withLock(_:)``.
@@ -124,6 +129,7 @@ extension BackupStore {
 /// performed is not repeated.
 struct BackupPlanRun: Sendable {
   let plan: BackupPlan
+  let target: RememberedTarget
   let now: Timestamp
   /// Called with messages for the user.
   let report: @Sendable (String) -> Void
@@ -139,6 +145,7 @@ struct BackupPlanRun: Sendable {
       var trialResult = try await BackupTrialResult.read(store, of: domain, generation: generation)
       // The next backup repairs damaged data if the cluster still has it. Since it may not, try this only once a day.
       let isDamaged = trialResult?.problem != nil && BackupPlan.isDue(.day, last: trialResult?.time, now: self.now)
+      var hasDamage: Bool = self.plan.memory.hasDamage == true
       // A possibly stale backup counts only as long as no better one can be made.
       let last = status.hasLeader ? Self.lastCurrent(of: backups) : backups.last?.backup
       if isDamaged || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(last), now: self.now) {
@@ -150,17 +157,21 @@ struct BackupPlanRun: Sendable {
         if !removed.isEmpty { self.report("removed \(removed.joined(separator: ", "))") }
         if !removal.obstacles.isEmpty { self.report(BackupText.damagedBackupWarning(removal.obstacles)) }
         backups = try await store.backups(of: domain, generation: generation)
+        let damaged: [String] = made.damagedBackups.filter { !removed.contains($0) } + removal.obstacles
+        hasDamage = !damaged.isEmpty
+        if hasDamage, removal.obstacles.isEmpty { self.report(BackupText.unrepairedWarning(damaged)) }
       }
       if let (id, backup) = BackupStore.mostRecent(of: backups),
         isDamaged || BackupPlan.isDue(self.plan.trialEvery, last: trialResult?.time, now: self.now)
       {
         trialResult = try await store.verifyAndTestRestore(id, backup, in: self.plan.temporary).proof
+        if trialResult?.problem == nil { hasDamage = false }
         self.report(
           trialResult?.problem.map { "damaged: \($0)" }
             ?? "restored \(id) as a trial: \(DamagedFilesReport.trialResult(backup.summary))")
       }
       var memory = BackupPlan.LastResults()
-      memory.generation = generation
+      (memory.generation, memory.hasDamage) = (generation, hasDamage)
       memory.lastBackup = Self.secondsSince1970(Self.lastCurrent(of: backups))
       memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
       (memory.lastTrial, memory.trialProblem) = (trialResult?.time, trialResult?.problem)
@@ -181,13 +192,13 @@ struct BackupPlanRun: Sendable {
     to store: BackupStore, _ cluster: ClusterClient, _ owner: BackedUpCluster
   ) async throws -> BackupStore.AddedBackup {
     do {
-      return try await store.add(cluster)
+      return try await self.target.add(cluster, to: store)
     } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
       // This also removes the pieces that the failed attempt has stored, but the next attempt needs that space again.
       // So retry only if a backup was removed.
       let (removed, _) = try await store.prune(self.plan.keep, of: owner)
       guard !removed.isEmpty else { throw error }
-      return try await store.add(cluster)
+      return try await self.target.add(cluster, to: store)
     }
   }
 }
@@ -201,6 +212,10 @@ extension BlocktreeError {
 
 /// Sentences that several commands print.
 enum BackupText {
+  static func unrepairedWarning(_ ids: [String]) -> String {
+    "warning: the new backup could not repair the damage in \(Diagnosis.list(ids)); see 'btrpc backup verify'"
+  }
+
   static func damagedBackupWarning(_ ids: [String]) -> String {
     "no data was removed, as \(Diagnosis.list(ids)) is damaged and may need it; try 'btrpc backup verify', or remove "
       + "it with 'btrpc backup remove'"

@@ -14,7 +14,7 @@ struct BackupPrune: AsyncParsableCommand {
       Keeps the last backup of each hour, day, week, month or year (in UTC), for as many of them as you say; those \
       without a backup do not count. Each cluster's backups are counted separately. The latest backup is always kept.
 
-      A backup that may be stale never takes the place of a better one. The last backup that lacks no data is kept, too.
+      A damaged or stale backup never takes the place of a better one. The last backup that lacks no data is kept, too.
 
       EXAMPLES:
         btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4 --keep-monthly 12

@@ -69,14 +69,22 @@ struct BackupReadingOptions: ParsableArguments {
   /// Opens the backups at a target, and passes them to `body`, with the keys to read them.
   func withBackups<Result: Sendable>(
     at target: BackupTargetOptions, _ options: GlobalOptions,
-    _ body: @escaping @Sendable (BackupReaderKeys, [ReadableBackup]) async throws -> Result
+    _ body: @escaping @Sendable (BackupReaderKeys, BackupCatalog) async throws -> Result
   ) async throws -> Result {
     let keys = try self.keys(options)
-    return try await Self.withBackups(at: [target.target] + self.with[...], [], target.targetProfile, options) {
+    return try await Self.withBackups(
+      at: [target.target] + self.with[...], BackupCatalog(), target.targetProfile, options
+    ) {
       found in
-      guard found.contains(where: { $0.domain == keys.domain }) else {
+      if let (id, error) = found.unreadable.first(where: { $0.id == self.id }),
+        !found.readable.contains(where: { $0.id == id })
+      {
+        throw CommandFailure("the backup \(id) \(SkippedBackups.problem(error)); see 'btrpc backup list'")
+      }
+      guard found.readable.contains(where: { $0.domain == keys.domain }) else {
+        SkippedBackups(in: found, used: nil).printWarnings()
         throw CommandFailure(
-          found.isEmpty
+          found.readable.isEmpty
             ? "\(target.target.text) has no readable backup"
             : "\(target.target.text) has backups of another domain than your profile's; choose a profile with --profile"
         )
@@ -86,18 +94,43 @@ struct BackupReadingOptions: ParsableArguments {
   }
 
   private static func withBackups<Result: Sendable>(
-    at targets: ArraySlice<BackupTarget>, _ found: [ReadableBackup], _ profile: String?, _ options: GlobalOptions,
-    _ body: @escaping @Sendable ([ReadableBackup]) async throws -> Result
+    at targets: ArraySlice<BackupTarget>, _ found: BackupCatalog, _ profile: String?, _ options: GlobalOptions,
+    _ body: @escaping @Sendable (BackupCatalog) async throws -> Result
   ) async throws -> Result {
     guard let target = targets.first else { return try await body(found) }
     return try await target.withOpenTarget(nil, profile: profile, options) { place in
-      let all = found + (try await ReadableBackup.all(at: place))
+      let remembered: RememberedTarget = .init(target, targetProfile: profile, profile: options.profileDirectory)
+      let own: BackupCatalog = try await ReadableBackup.all(at: place, observer: remembered.damageObserver)
+      var all: BackupCatalog = BackupCatalog(readable: found.readable + own.readable)
+      all.unreadable = found.unreadable + own.unreadable
       return try await self.withBackups(at: targets.dropFirst(), all, profile, options, body)
     }
   }
 
-  /// The files in the chosen backups.
-  func tree(_ keys: BackupReaderKeys, _ backups: [ReadableBackup]) throws -> BackupTree {
+  /// Passes the files in the chosen backups to `body`, and then warns of stale and skipped backups.
+  ///
+  /// - Throws: also `ExitCode.failure` after `body`, if an unreadable backup was skipped.
+  func withFiles(
+    at target: BackupTargetOptions, _ options: GlobalOptions,
+    _ body: @escaping @Sendable (BackupDownloadSource) async throws -> Void
+  ) async throws {
+    try await self.withBackups(at: target, options) { keys, catalog in
+      let choice: BackupChoice = try self.choice(keys, catalog)
+      let tree: BackupTree = self.tree(keys, choice)
+      func skipped() -> SkippedBackups {
+        SkippedBackups(in: catalog, used: tree.usedBackups.filter { $0.id != self.id }, notAfter: choice.limit)
+      }
+      defer {
+        StaleBackupReport.printWarnings(tree)
+        skipped().printWarnings()
+      }
+      try await body(BackupDownloadSource(tree: tree, domain: keys.domain))
+      if skipped().hasUnreadable { throw ExitCode.failure }
+    }
+  }
+
+  private func choice(_ keys: BackupReaderKeys, _ catalog: BackupCatalog) throws -> BackupChoice {
+    let backups: [ReadableBackup] = catalog.readable
     let choice: BackupChoice
     if let id {
       guard let named = BackupChoice(backups, of: keys.domain, id: id) else {
@@ -107,12 +140,13 @@ struct BackupReadingOptions: ParsableArguments {
     } else {
       choice = BackupChoice(backups, of: keys.domain, notAfter: self.at?.end(now: .now))
       guard !choice.generations.isEmpty else {
+        SkippedBackups(in: catalog, used: nil, notAfter: choice.limit).printWarnings()
         throw CommandFailure(
           "there is no backup from that time; the first one was made at "
             + (choice.earliest.map { Format.time($0) } ?? "an unknown time"))
       }
     }
-    return self.tree(keys, choice)
+    return choice
   }
 
   func tree(_ keys: BackupReaderKeys, _ choice: BackupChoice) -> BackupTree {

@@ -5,6 +5,7 @@ internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import BlocktreeSchema
+internal import Trust
 
 /// `btrpc backup schedule`
 struct BackupSchedule: AsyncParsableCommand {
@@ -20,6 +21,8 @@ struct BackupSchedule: AsyncParsableCommand {
       Each hour, day or week (in UTC) gets one backup. A missed backup is made as soon as the machine and the target \
       are available. If several machines have the same schedule, one of them makes the backup. 'btrpc doctor' reports \
       problems.
+
+      For an existing schedule, only the options that you give change. End a rule with 0, as in --keep-weekly 0.
 
       EXAMPLES:
         btrpc backup schedule /mnt/disk/backups
@@ -42,14 +45,15 @@ struct BackupSchedule: AsyncParsableCommand {
   var targetProfile: String?
 
   @OptionGroup var scope: ClusterScope
+  @OptionGroup var creation: NewTargetOption
 
-  @Option(help: "How often to make a backup.")
-  var every: BackupPeriod = .day
+  @Option(help: "How often to make a backup (at first: day).")
+  var every: BackupPeriod?
 
   @OptionGroup var retention: RetentionOptions
 
-  @Option(help: "How often to check all backups, and to restore the last one as a trial.")
-  var verifyEvery: BackupPeriod = .month
+  @Option(help: "How often to check all backups, and to restore the last one as a trial (at first: month).")
+  var verifyEvery: BackupPeriod?
 
   @Option(
     help: ArgumentHelp("A directory with enough room for the trial (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
@@ -61,7 +65,6 @@ struct BackupSchedule: AsyncParsableCommand {
 
   func validate() throws {
     guard self.target != nil || !self.removesSchedule else { throw ValidationError("Name the target.") }
-    guard self.retention.retention?.isEmpty != true else { throw ValidationError("Keep at least one backup.") }
   }
 
   func run() async throws {
@@ -75,7 +78,7 @@ struct BackupSchedule: AsyncParsableCommand {
       try BackupPlans.change(directory) { plans in
         // Without a directory, remove all plans for this target.
         let others = plans.filter { plan in
-          removed.path == nil ? !plan.target.utf8.elementsEqual(text.utf8) : !plan.hasSameClusterAndTarget(as: removed)
+          !self.isFor(target, plan) || removed.path != nil && plan.directory != removed.directory
         }
         guard others.count < plans.count else {
           throw CommandFailure("nothing is scheduled for \(text); see 'btrpc backup schedule'")
@@ -84,17 +87,12 @@ struct BackupSchedule: AsyncParsableCommand {
       }
       return try CommandOutput.printLine(Terminal.escaped("no more backups to \(text); existing backups stay"))
     }
-    try await self.createTarget(target)
-    plan.targetProfile = self.targetProfile.map(BackupTarget.absolute)
-    plan.temporary = self.temporary.map(BackupTarget.absolute)
-    (plan.every, plan.trialEvery) = (self.every, self.verifyEvery)
-    plan.keep = self.retention.retention ?? .standard
-    let planned = plan
+    var planned: BackupPlan = try self.changed(plan, at: target, among: try BackupPlans.read(directory))
+    try await self.createTarget(target, targetProfile: planned.targetProfile)
     try BackupPlans.change(directory) { plans in
+      planned = try self.changed(plan, at: target, among: plans)
       if let index = plans.firstIndex(where: planned.hasSameClusterAndTarget) {
-        let (since, memory) = (plans[index].since, plans[index].memory)
         plans[index] = planned
-        (plans[index].since, plans[index].memory) = (since, memory)
       } else {
         guard plans.count < BackupPlans.countMax else {
           throw CommandFailure("a profile has at most \(BackupPlans.countMax) schedules")
@@ -110,21 +108,45 @@ struct BackupSchedule: AsyncParsableCommand {
     }
   }
 
+  private func isFor(_ target: BackupTarget, _ plan: BackupPlan) -> Bool {
+    plan.target.utf8.elementsEqual(target.text.utf8)
+      || RememberedTarget(target, targetProfile: self.targetProfile, profile: self.options.profileDirectory)
+        .isTarget(of: plan)
+  }
+
+  /// The existing plan for the cluster and target of a new plan, or else the new one, with the given options.
+  func changed(_ new: BackupPlan, at target: BackupTarget, among plans: [BackupPlan]) throws -> BackupPlan {
+    let related: [BackupPlan] = plans.filter { self.isFor(target, $0) }
+    let former: BackupPlan? =
+      related.first(where: new.hasSameClusterAndTarget) ?? related.first { $0.directory == new.directory }
+    // Plans for / and without a directory usually prune the same backups.
+    let twin: BackupPlan? = related.first { ($0.directory ?? .root) == (new.directory ?? .root) }
+    var plan: BackupPlan = former ?? new
+    plan.keep = self.retention.applied(to: (former ?? twin)?.keep)
+    guard !plan.keep.isEmpty else { throw ValidationError("Keep at least one backup.") }
+    plan.targetProfile = self.targetProfile.map(BackupTarget.absolute) ?? plan.targetProfile
+    plan.temporary = self.temporary.map(BackupTarget.absolute) ?? plan.temporary
+    (plan.every, plan.trialEvery) = (self.every ?? plan.every, self.verifyEvery ?? plan.trialEvery)
+    return plan
+  }
+
   /// Creates the target now, while the user can see errors. A scheduled run never creates a target: it would mistake
   /// the empty mount point of a missing disk for a new target.
-  private func createTarget(_ target: BackupTarget) async throws {
+  private func createTarget(_ target: BackupTarget, targetProfile: String?) async throws {
+    let remembered: RememberedTarget = .init(
+      target, targetProfile: targetProfile, profile: self.options.profileDirectory)
     let profile = try self.options.loadProfile()
     _ = try self.scope.path?.treePathCheckingDomain(in: profile)
     guard case .directory = target else {
       return try await target.withOpenTarget(nil, profile: nil, self.options) {
-        _ = try await BackupStore.openOrCreate(at: $0)
+        _ = try await remembered.open($0, for: profile.domain, self.creation.admission)
       }
     }
     try await withClient(profile, configuration: self.options.clientConfiguration) { client in
       let generation = try await self.scope.cluster(client).status().generation
-      try await target.withOpenTarget(client, profile: self.targetProfile, self.options) { place in
+      try await target.withOpenTarget(client, profile: targetProfile, self.options) { place in
         try await BackupStore.requireOtherCluster(place, isOutside: profile.domain, generation: generation)
-        _ = try await BackupStore.openOrCreate(at: place)
+        _ = try await remembered.open(place, for: profile.domain, self.creation.admission)
       }
     }
   }
@@ -232,11 +254,13 @@ struct ScheduledBackupRun: ClientCommand {
       throw CommandFailure(
         "\(plan.target) is not a target")
     }
-    let work = BackupPlanRun(plan: plan, now: .now) { line in
+    let remembered: RememberedTarget = .init(
+      target, targetProfile: plan.targetProfile, profile: self.options.profileDirectory)
+    let work = BackupPlanRun(plan: plan, target: remembered, now: .now) { line in
       try? CommandOutput.printLine(Terminal.escaped("\(plan.target): \(line)"))
     }
     return try await target.withOpenTarget(client, profile: plan.targetProfile, self.options) { place in
-      try await work.run(client, try await BackupStore.open(place))
+      try await work.run(client, try await remembered.open(place, for: client.profile.domain, .existing))
     }
   }
 }

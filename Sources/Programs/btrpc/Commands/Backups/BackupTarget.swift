@@ -72,6 +72,14 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
   }
 }
 
+/// The option of commands that can create a target.
+struct NewTargetOption: ParsableArguments {
+  @Flag(help: "Use an empty folder or another disk, although the profile knows a different target at this path.")
+  var newTarget: Bool = false
+
+  var admission: RememberedTarget.Admission { self.newTarget ? .newTarget : .firstUse }
+}
+
 /// The argument and the option that select a location of backups.
 struct BackupTargetOptions: ParsableArguments {
   @Argument(
@@ -85,12 +93,16 @@ struct BackupTargetOptions: ParsableArguments {
     completion: .directory)
   var targetProfile: String?
 
+  func remembered(_ options: GlobalOptions) -> RememberedTarget {
+    RememberedTarget(self.target, targetProfile: self.targetProfile, profile: options.profileDirectory)
+  }
+
   /// Opens the existing backups at the target and passes them to `body`.
   func withStore<Result: Sendable>(
     _ options: GlobalOptions, _ body: @escaping @Sendable (BackupStore) async throws -> Result
   ) async throws -> Result {
     try await self.target.withOpenTarget(nil, profile: self.targetProfile, options) { place in
-      try await body(try await BackupStore.open(place))
+      try await body(try await BackupStore.open(place, observer: self.remembered(options).damageObserver))
     }
   }
 }

@@ -9,7 +9,7 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
   /// The whole day; 0 is today.
   case daysAgo(Int32)
   case secondsAgo(Int64)
-  /// Year, month and day, and optionally hour, minute and second.
+  /// Year, month and day, and optionally hour, minute, second and nanosecond.
   case calendar([Int32], isUTC: Bool)
 
   private static let units: [Character: Int64] = ["m": 60, "h": 3_600, "d": 86_400, "w": 7 * 86_400]
@@ -20,7 +20,7 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
     case "today": self = .daysAgo(0)
     case "yesterday": self = .daysAgo(1)
     default:
-      guard let time = Self.ago(argument) ?? Self.calendarTime(argument) else { return nil }
+      guard let time = Self.ago(argument) ?? Self.calendarTime(argument) ?? Self.exactTime(argument) else { return nil }
       self = time
     }
   }
@@ -49,6 +49,16 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
     }
     guard 1_970...9_999 ~= fields[0], self.isValidCalendarTime(fields) else { return nil }
     return .calendar(fields, isUTC: isUTC)
+  }
+
+  /// A time with a fraction of a second, as in JSON: `2026-12-20T02:00:05.123456789Z`.
+  private static func exactTime(_ text: String) -> PastTime? {
+    let zone: String = text.hasSuffix("Z") ? "Z" : ""
+    let halves: [Substring] = text.dropLast(zone.count).split(separator: ".", omittingEmptySubsequences: false)
+    guard halves.count == 2, case .calendar(let fields, let isUTC) = self.calendarTime(halves[0] + zone),
+      fields.count == 6, let digits = self.number(halves[1], digitsMax: 9)
+    else { return nil }
+    return .calendar(fields + [(halves[1].count..<9).reduce(digits) { number, _ in number * 10 + 9 }], isUTC: isUTC)
   }
 
   private static func numbers(_ text: Substring, separators: String) -> [Int32]? {
@@ -88,6 +98,7 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
   package func end(now: Timestamp) -> Timestamp {
     var parts: tm
     var isUTC = false
+    var fraction: Int = -1
     switch self {
     case .secondsAgo(let seconds): return Timestamp(seconds: now.seconds - seconds, fraction: now.fraction)
     case .daysAgo(let days):
@@ -101,10 +112,11 @@ package enum PastTime: Hashable, Sendable, ExpressibleByArgument {
       switch fields.count {
       case 3: parts.tm_mday += 1
       case 5: parts.tm_min += 1
+      case 7: fraction = Int(fields[6])
       default: parts.tm_sec += 1
       }
     }
-    // `parts` is the beginning of the next day, minute or second.
-    return Timestamp(seconds: Int64(isUTC ? timegm(&parts) : mktime(&parts)), fraction: -1)
+    // Unless a fraction was given, `parts` is the beginning of the next day, minute or second.
+    return Timestamp(seconds: Int64(isUTC ? timegm(&parts) : mktime(&parts)), fraction: fraction)
   }
 }

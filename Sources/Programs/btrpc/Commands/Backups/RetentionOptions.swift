@@ -40,6 +40,13 @@ struct RetentionOptions: ParsableArguments {
     for (period, count) in periods { retention.periods[period] = count }
     return retention
   }
+
+  /// A rule with the given options, and the other counts of a former rule, if there is one.
+  func applied(to former: BackupRetention?) -> BackupRetention {
+    guard let former else { return self.retention ?? .standard }
+    return BackupRetention(
+      last: self.keepLast ?? former.last, periods: former.periods.merging(self.retention?.periods ?? [:]) { $1 })
+  }
 }
 
 extension BackupPeriod: ExpressibleByArgument {}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import Glibc
+internal import Inodes
+private import Synchronization
+internal import Trust
+
+/// Remembers the damaged pieces of a store until they are replaced or no longer needed.
+///
+/// Each note is an empty file beside the backups. So readers need no lock, and the store's owner can remove a note that
+/// root has written. A note is only a reason to read the piece again.
+package final class BackupDamageNotes: Sendable {
+  /// Gets the name of a damaged piece, even if the store is read-only.
+  package typealias Observer = @Sendable (_ piece: String, _ storeIdentity: String?) -> Void
+
+  private let location: any BackupLocation
+  private let observer: Observer?
+  private let recorded: Mutex<Set<String>> = Mutex([])
+
+  private static let suffix: String = ".damaged"
+  /// The most notes that one reader writes.
+  static let countMax: Int = 4_096
+
+  init(at location: any BackupLocation, observer: Observer?) { (self.location, self.observer) = (location, observer) }
+
+  /// Ignores errors: the caller reports the damage itself, and the store may be read-only.
+  func record(_ digest: Digest32) async {
+    let name: String = StoredBackup.hexadecimal(digest.bytes)
+    guard self.recorded.withLock({ $0.count < Self.countMax && $0.insert(name).inserted }),
+      // If the disk was unplugged, its pieces are not damaged, and its folder must not be created again.
+      (try? await self.location.describe(BackupStore.markerFileName)) != nil
+    else { return }
+    self.observer?(name, try? await BackupStoreIdentity.read(at: self.location))
+    try? await self.location.writeIfMissing([], to: name + Self.suffix)
+  }
+
+  /// Records damage in a local store, and ignores errors. Blocks.
+  static func record(_ piece: BackupPiece, inFolder folder: String) {
+    guard (try? LocalFile.describe("\(folder)/\(BackupStore.markerFileName)")) != nil else { return }
+    let path: String = "\(folder)/\(StoredBackup.fileName(of: piece))\(self.suffix)"
+    if let file = try? LocalFile.open(path, O_WRONLY | O_CREAT | O_EXCL, mode: 0o644) { LocalFile.close(file) }
+  }
+
+  func all() async throws -> [Digest32] {
+    (try await self.location.list("") ?? []).filter { $0.hasSuffix(Self.suffix) }
+      .compactMap { Digest32(hexadecimal: String($0.dropLast(Self.suffix.count))) }
+  }
+
+  func remove(_ digest: Digest32) async throws {
+    let name: String = StoredBackup.hexadecimal(digest.bytes)
+    try await self.location.remove(name + Self.suffix)
+    _ = self.recorded.withLock { $0.remove(name) }
+  }
+}

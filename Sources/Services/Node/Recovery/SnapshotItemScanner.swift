@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import SectorStore
+
+/// Finds items in damaged bytes by the checksums of their fields. Does not verify blocks.
+struct SnapshotItemScanner {
+  enum Found: Equatable {
+    case item(SnapshotItem)
+    /// Items may be missing here.
+    case gap
+  }
+
+  private let sectorSize: Int
+  private let prefixByteCount: Int
+  private var buffer: [UInt8] = []
+  /// Whether the next item can begin at any byte.
+  private var isSearching: Bool = false
+
+  /// More than the fields of any item.
+  private static let fieldByteCountMax: Int = 80 << 10
+  /// One wrong bit is corrected in this many bytes of an item. All files can depend on one record, certificate or fact.
+  private static let correctedByteCountMax: Int = 8 << 10
+
+  /// - Parameter prefixByteCount: the number of other bytes before each item.
+  init(sectorSize: Int, prefixByteCount: Int) {
+    (self.sectorSize, self.prefixByteCount) = (sectorSize, prefixByteCount)
+  }
+
+  /// Takes the next stretch. The last items are returned only after a gap.
+  mutating func add(_ stretch: BackupRemains.Stretch) -> [Found] {
+    guard case .bytes(let bytes) = stretch else {
+      defer { self.isSearching = false }
+      return self.scan(leaving: 0) + [.gap]
+    }
+    self.buffer += bytes
+    return self.scan(leaving: SnapshotItem.encodedBytesMax + self.prefixByteCount)
+  }
+
+  private mutating func scan(leaving restByteCount: Int) -> [Found] {
+    var found: [Found] = []
+    var index: Int = 0
+    while self.buffer.count - index > restByteCount {
+      let rest: ArraySlice<UInt8> = self.buffer[index...].dropFirst(self.isSearching ? 0 : self.prefixByteCount)
+      if let fields = Self.verifiedFields(of: rest) ?? (self.isSearching ? nil : Self.correctedFields(of: rest)),
+        let encoded = self.addingBlocks(to: fields, from: rest), let item = SnapshotItem(encoded: encoded)
+      {
+        found.append(.item(item))
+        (index, self.isSearching) = (min(rest.startIndex + encoded.count, self.buffer.count), false)
+      } else {
+        if !self.isSearching { found.append(.gap) }
+        (index, self.isSearching) = (index + 1, true)
+      }
+    }
+    self.buffer.removeFirst(index)
+    return found
+  }
+
+  /// The whole item, with zeros for the bytes of blocks that are cut off.
+  private func addingBlocks(to fields: [UInt8], from bytes: ArraySlice<UInt8>) -> [UInt8]? {
+    guard case .blocks(let outline) = SnapshotItem(encoded: fields) else { return fields }
+    let count: Int = outline.checksums.count * (outline.key.level == 0 ? self.sectorSize : StoreConfiguration.nodeSize)
+    guard count <= SnapshotItem.encodedBytesMax else { return nil }
+    let blocks: ArraySlice<UInt8> = bytes.dropFirst(fields.count).prefix(count)
+    return fields + Array(blocks) + [UInt8](repeating: 0, count: count - blocks.count)
+  }
+
+  private static func correctedFields(of bytes: ArraySlice<UInt8>) -> [UInt8]? {
+    var changed: [UInt8] = Array(bytes.prefix(self.fieldByteCountMax))
+    for bit in 0..<8 * min(changed.count, self.correctedByteCountMax) {
+      changed[bit / 8] ^= 1 << (bit % 8)
+      if let fields = self.verifiedFields(of: changed[...]) { return fields }
+      changed[bit / 8] ^= 1 << (bit % 8)
+    }
+    return nil
+  }
+
+  /// The beginning of an item, up to and including its checksum; nil unless that matches.
+  private static func verifiedFields(of bytes: ArraySlice<UInt8>) -> [UInt8]? {
+    bytes.withUnsafeBytes { raw in
+      guard raw.count > 2, raw[0] == 1, let kind = SnapshotItemKind(rawValue: raw[1]) else { return nil }
+      let (fixedByteCount, elementSizes): (Int, [Int]) = self.layout(of: kind)
+      var end: Int = 2 + fixedByteCount
+      for size in elementSizes {
+        guard end + 4 <= raw.count else { return nil }
+        end += 4 + size * Int(UInt32(littleEndian: raw.loadUnaligned(fromByteOffset: end, as: UInt32.self)))
+      }
+      guard end + 8 <= min(raw.count, self.fieldByteCountMax) else { return nil }
+      let checksum: UInt64 = UInt64(littleEndian: raw.loadUnaligned(fromByteOffset: end, as: UInt64.self))
+      return Checksum.of(UnsafeRawBufferPointer(rebasing: raw[..<end])) == checksum ? Array(raw[..<(end + 8)]) : nil
+    }
+  }
+
+  /// The size of the fixed fields, and of an element of each counted field after them. See the article "Snapshots".
+  private static func layout(of kind: SnapshotItemKind) -> (fixedByteCount: Int, elementSizes: [Int]) {
+    switch kind {
+    case .record: (20, [8, 1])
+    case .blocks: (34, [4])
+    case .session: (40, [1])
+    case .result: (24, [1])
+    case .certificate: (32, [1])
+    case .fact: (0, [1, 1])
+    case .end: (48, [])
+    }
+  }
+}
