@@ -131,7 +131,7 @@ struct StreamedWrite: Sendable {
       } catch let error as BlocktreeError where sender.canRetry {
         state.resumesTransfer = true
         if sender.takeProgress(), error.isTransient { continue }
-        if error.reason == .operationReused, restartCount > 0 { throw Self.storedBeforeChange }
+        if error.reason == .operationReused, restartCount > 0 { throw FinalError(error: Self.storedBeforeChange) }
         guard error.reason == .uploadGone, sender.canStartAgain, restartCount < Self.restartsMax else { throw error }
         restartCount += 1
         await self.cancel(at: cluster, header.path)
