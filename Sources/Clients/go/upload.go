@@ -21,7 +21,10 @@ const (
 	// skipCountMax is how often an upload skips a process that cannot resume, before it begins again there.
 	skipCountMax = 16
 	// freeWaitMax is how long an upload waits for the deletion of its pieces, which then continues in the background.
-	freeWaitMax = 2 * time.Second
+	// On a thin link, the request waits behind the data that is still in transit.
+	freeWaitMax = 10 * time.Second
+	// outageFreeWaitMax replaces freeWaitMax if no process that can delete the pieces has answered.
+	outageFreeWaitMax = 2 * time.Second
 )
 
 // Upload stores a file of any length, without holding it in memory. The file is made, or its content replaced, in one
@@ -65,7 +68,11 @@ func (c *Client) upload(ctx context.Context, header *blocktreev1.WriteHeader, so
 		return err
 	})
 	if err != nil {
-		upload.free()
+		if newError(err).Reason == reasonPeerUnreachable {
+			upload.free(outageFreeWaitMax)
+		} else {
+			upload.free(freeWaitMax)
+		}
 		return nil, err
 	}
 	return newFileInfo(header.Path, upload.info)
@@ -82,7 +89,7 @@ func (u *upload) attempt(ctx context.Context, a *attempt) error {
 			a.process.cannotResume.Store(true)
 		case newError(err).Reason == reasonUploadGone && u.restartCount < restartCountMax:
 			u.restartCount++
-			u.free()
+			u.free(freeWaitMax)
 		default:
 			return err
 		}
@@ -92,7 +99,7 @@ func (u *upload) attempt(ctx context.Context, a *attempt) error {
 		u.skipCount++
 		return &Error{Code: codes.Unavailable, Reason: reasonBusy, Message: "the process cannot resume uploads: upgrade it"}
 	}
-	u.free()
+	u.free(outageFreeWaitMax)
 	return u.call(ctx, a, false)
 }
 
@@ -156,7 +163,7 @@ func (u *upload) send(ctx context.Context, a *attempt, call *uploadCall) error {
 }
 
 // free gives up the stored pieces, even if the upload's context has ended. If no process deletes them, they expire.
-func (u *upload) free() {
+func (u *upload) free(waitMax time.Duration) {
 	token := u.progress.token
 	if len(token) == 0 {
 		return
@@ -178,5 +185,5 @@ func (u *upload) free() {
 			return err
 		})
 	}()
-	sleep(ctx, freeWaitMax)
+	sleep(ctx, waitMax)
 }
