@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 )
 
@@ -39,6 +40,12 @@ func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServ
 		return &Error{Code: codes.FailedPrecondition, Reason: reasonUploadGone}
 	case "change":
 		p.source[0]++
+	}
+	if start > 0 {
+		if len(message.Data) > 0 {
+			p.calls = append(p.calls, "early data")
+		}
+		stream.Send(&blocktreev1.UploadResponse{})
 	}
 	for p.content = p.content[:start]; err == nil; message, err = stream.Recv() {
 		p.content = append(p.content, message.Data...)
@@ -102,6 +109,27 @@ func TestResumedUploads(t *testing.T) {
 			t.Errorf("%+v: the calls are %q, and the result is %v", expected, calls, err)
 		}
 		process.mutex.Unlock()
+	}
+}
+
+// A countingStream counts the messages that it is given.
+type countingStream struct {
+	grpc.ClientStream
+	count int
+}
+
+func (s *countingStream) SendMsg(interface{}) error { s.count++; return nil }
+func (s *countingStream) CloseSend() error          { return nil }
+
+func TestRefusedResumptionGetsOnlyTheHeader(t *testing.T) {
+	stream, progress := &countingStream{}, uploadProgress{token: []byte("0")}
+	call := &uploadCall{stream: stream, canResume: true, ended: make(chan struct{})}
+	call.progress.Store(&progress)
+	close(call.ended)
+	window := sendWindow{source: newRepeatedSource(bytes.NewReader(make([]byte, smallByteCount)))}
+	resumed := &upload{header: &blocktreev1.WriteHeader{}, window: window, progress: progress}
+	if must(t, resumed.send(limited(t), &attempt{}, call)); stream.count != 1 {
+		t.Errorf("%d messages were sent", stream.count)
 	}
 }
 

@@ -136,6 +136,15 @@ func (u *upload) send(ctx context.Context, a *attempt, call *uploadCall) error {
 	header.Path, header.Operation, header.IsFirstAttempt = a.path, a.id, a.id != u.sent
 	header.AnnouncedByteCount, header.EndsExplicitly = u.window.source.byteCount, true
 	message := &blocktreev1.UploadRequest{Header: header, ResumeToken: u.progress.token}
+	// After an interruption, the call may reach several members that refuse it. Send them no data.
+	if len(message.ResumeToken) > 0 {
+		if err := call.send(message); err != nil && err != io.EOF {
+			return err
+		} else if !call.awaitAnswer() {
+			return nil
+		}
+		message = &blocktreev1.UploadRequest{}
+	}
 	for position := u.progress.stored; call.awaitRoom(position); message = (&blocktreev1.UploadRequest{}) {
 		u.window.release(call.neededFrom(position))
 		data, isLast, err := u.window.part(ctx, position)

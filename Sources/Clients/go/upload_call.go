@@ -86,12 +86,20 @@ func (c *uploadCall) receive() (info *blocktreev1.FileInfo, err error) {
 	}
 }
 
+// awaitAnswer waits for a further answer. It returns false if the call ends first.
+func (c *uploadCall) awaitAnswer() bool {
+	select {
+	case <-c.changed:
+		return true
+	case <-c.ended:
+		return false
+	}
+}
+
 // awaitRoom waits until the byte at a position may be sent. It returns false if the call ends first.
 func (c *uploadCall) awaitRoom(position uint64) bool {
 	for c.canResume && position >= c.progress.Load().stored+windowByteCount {
-		select {
-		case <-c.changed:
-		case <-c.ended:
+		if !c.awaitAnswer() {
 			return false
 		}
 	}

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import queue
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -112,8 +113,14 @@ class Upload:
         first.header.CopyFrom(fs.WriteHeader(operation=operation, is_first_attempt=operation is not self._sent))
         first.header.MergeFrom(self._header)
         begun: queue.SimpleQueue[Stream] = queue.SimpleQueue()
+        answered: threading.Event = threading.Event()
 
         def requests(message: Any) -> Iterator[Any]:
+            # After an interruption, the call may reach several members that refuse it. Send them no data.
+            if method is UPLOAD and message.resume_token:
+                yield message
+                answered.wait()
+                message = fs.UploadRequest()
             for data, total in parts:
                 message.data = data
                 if total is not None:
@@ -128,7 +135,7 @@ class Upload:
         stream = Stream(connection, method, requests(first))
         try:
             begun.put(stream)
-            return self._receive(stream)
+            return self._receive(stream, answered)
         except Error:
             if self._window.failure is not None:
                 raise SourceError(self._window.failure) from None
@@ -136,10 +143,12 @@ class Upload:
         finally:
             stream.cancel()
             self._window.stop()
+            answered.set()
 
-    def _receive(self, stream: Stream) -> fs.FileInfo:
+    def _receive(self, stream: Stream, answered: threading.Event) -> fs.FileInfo:
         info: fs.FileInfo | None = None
         for response in iter(stream.next, None):
+            answered.set()
             if response.HasField("info"):
                 info = response.info
             elif isinstance(response, fs.UploadResponse):

@@ -3,7 +3,7 @@
 
 import io
 import random
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from types import SimpleNamespace
 
 import blocktree
@@ -42,6 +42,12 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
             context.abort_with_status(rpc_status.to_status(status))
         if step == "change":
             self.source.getbuffer()[0] ^= 1
+        if start:
+            assert not message.data
+            following = ThreadPoolExecutor(1).submit(next, requests)
+            assert not wait([following], timeout=0.05).done, "data has arrived before the call was accepted"
+            yield fs.UploadResponse()
+            message = following.result()
         self.content[start:] = message.data
         for message in requests:
             self.content += message.data
