@@ -49,11 +49,17 @@ func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServ
 	}
 	for p.content = p.content[:start]; err == nil; message, err = stream.Recv() {
 		p.content = append(p.content, message.Data...)
-		if stored := start + 300_000; step != "finish" && len(p.content) >= stored {
+		if stored := start + 300_000; step != "finish" && step != "lose" && len(p.content) >= stored {
 			stream.Send(&blocktreev1.UploadResponse{ResumeToken: []byte(strconv.Itoa(stored)), StoredByteCount: uint64(stored)})
 			return &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}
 		} else if message.TotalByteCount != nil {
 			p.calls = append(p.calls, "from "+strconv.Itoa(start))
+			if step == "lose" {
+				// The source changes, too. The retry must repeat the stored content to get its result.
+				p.source[len(p.source)-1]++
+				stream.Send(&blocktreev1.UploadResponse{ResumeToken: []byte("300000"), StoredByteCount: 300_000})
+				return &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}
+			}
 			return stream.Send(&blocktreev1.UploadResponse{Info: &blocktreev1.FileInfo{Size: *message.TotalByteCount}})
 		}
 	}
@@ -95,16 +101,18 @@ func TestResumedUploads(t *testing.T) {
 		{"break gone", 2 << 20, false, "free"},
 		{"gone", 2 << 20, false, "from 0"},
 		{"change break", len(content), true, "free"},
+		{"lose", 2 << 20, true, "from 0 from 300000"},
 		{"old", len(content), false, "write"},
 	} {
-		process := &resumingProcess{script: strings.Fields(expected.script), source: content[:expected.size]}
+		original := content[:expected.size]
+		process := &resumingProcess{script: strings.Fields(expected.script), source: append([]byte(nil), original...)}
 		var source io.Reader = bytes.NewReader(process.source)
 		if !expected.canSeek {
 			source = io.MultiReader(source)
 		}
 		info, err := newScriptedClient(t, process).Upload(limited(t), "/file", source)
 		process.mutex.Lock()
-		isWhole := err == nil && info.Size() == int64(expected.size) && bytes.Equal(process.content, process.source)
+		isWhole := err == nil && info.Size() == int64(expected.size) && bytes.Equal(process.content, original)
 		if calls := strings.Join(process.calls, " "); calls != expected.calls || isWhole == (calls == "free") {
 			t.Errorf("%+v: the calls are %q, and the result is %v", expected, calls, err)
 		}

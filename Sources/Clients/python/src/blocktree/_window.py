@@ -77,7 +77,7 @@ class SendWindow:
             with self._changed:
                 if self._call is not call or self.failure is not None:
                     return
-                if not is_confirmed and (self._reader.is_repeatable or position >= WINDOW):
+                if not is_confirmed and position >= WINDOW:
                     self._confirmed = position
                 while self._start + size <= min(position, self._confirmed):
                     self._start += len(self._pieces.popleft())

@@ -51,17 +51,27 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
         self.content[start:] = message.data
         for message in requests:
             self.content += message.data
-            if step != "finish" and len(self.content) >= start + STEP:
+            if step not in ("finish", "lose") and len(self.content) >= start + STEP:
                 yield fs.UploadResponse(resume_token=b"%d" % (start + STEP), stored_byte_count=start + STEP)
                 context.abort(grpc.StatusCode.UNAVAILABLE, "")
         if message.HasField("total_byte_count"):
             self.calls.append(f"from {start}")
+            if step == "lose":
+                yield fs.UploadResponse(resume_token=b"%d" % STEP, stored_byte_count=STEP)
+                self.lose_answer(context)
             yield fs.UploadResponse(info=fs.FileInfo(size=message.total_byte_count))
 
     def Write(self, requests, context):
         self.calls.append("write")
         self.content = b"".join(message.data for message in requests)
+        if next(self.script, "") == "lose":
+            self.lose_answer(context)
         return fs.WriteResponse(info=fs.FileInfo(size=len(self.content)))
+
+    def lose_answer(self, context):
+        """The source changes, too. The retry must repeat the stored content to get its result."""
+        self.source.getbuffer()[-1] ^= 1
+        context.abort(grpc.StatusCode.UNAVAILABLE, "")
 
     def CancelUpload(self, request, context):
         self.calls.append("free")
@@ -77,6 +87,8 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
         ("break gone", SHORT, False, "free"),
         ("gone", SHORT, False, "from 0"),
         ("change break", LONG, True, "free"),
+        ("lose", SHORT, True, "from 0 from 300000"),
+        ("lose", STEP, True, "write write"),
         ("old", LONG, False, "write"),
         ("break old", SHORT, True, "free write"),
     ],
