@@ -38,6 +38,8 @@ func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServ
 		return &Error{Code: codes.Unimplemented}
 	case "gone":
 		return &Error{Code: codes.FailedPrecondition, Reason: reasonUploadGone}
+	case "done":
+		return stream.Send(&blocktreev1.UploadResponse{Info: &blocktreev1.FileInfo{Size: uint64(len(p.content))}})
 	case "change":
 		p.source[0]++
 	}
@@ -102,6 +104,7 @@ func TestResumedUploads(t *testing.T) {
 		{"gone", 2 << 20, false, "from 0"},
 		{"change break", len(content), true, "free"},
 		{"lose", 2 << 20, true, "from 0 from 300000"},
+		{"lose done", 2 << 20, false, "from 0"},
 		{"old", len(content), false, "write"},
 	} {
 		original := content[:expected.size]

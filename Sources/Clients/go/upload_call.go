@@ -70,7 +70,9 @@ func (c *uploadCall) receive() (info *blocktreev1.FileInfo, err error) {
 		} else if err != nil {
 			return nil, err
 		}
-		info = answer.Info
+		if info = answer.Info; info != nil {
+			continue
+		}
 		progress := *c.progress.Load()
 		if len(answer.ResumeToken) > 0 && answer.StoredByteCount >= progress.stored {
 			progress.token, progress.stored = answer.ResumeToken, answer.StoredByteCount

@@ -148,11 +148,11 @@ class Upload:
     def _receive(self, stream: Stream, answered: threading.Event) -> fs.FileInfo:
         info: fs.FileInfo | None = None
         for response in iter(stream.next, None):
-            answered.set()
             if response.HasField("info"):
                 info = response.info
             elif isinstance(response, fs.UploadResponse):
                 self._note(response)
+                answered.set()
         if info is None:
             raise make_error("the process ended the upload without a result", grpc.StatusCode.INTERNAL)
         return info

@@ -40,6 +40,9 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
             status = status_pb2.Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0])
             status.details.add().Pack(error_details_pb2.ErrorInfo(domain="blocktree", reason="UPLOAD_GONE"))
             context.abort_with_status(rpc_status.to_status(status))
+        if step == "done":
+            yield fs.UploadResponse(info=fs.FileInfo(size=len(self.content)))
+            return
         if step == "change":
             self.source.getbuffer()[0] ^= 1
         if start:
@@ -88,6 +91,7 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
         ("gone", SHORT, False, "from 0"),
         ("change break", LONG, True, "free"),
         ("lose", SHORT, True, "from 0 from 300000"),
+        ("lose done", SHORT, False, "from 0"),
         ("lose", STEP, True, "write write"),
         ("old", LONG, False, "write"),
         ("break old", SHORT, True, "free write"),
