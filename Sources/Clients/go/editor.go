@@ -26,7 +26,12 @@ func IfUnchanged(info fs.FileInfo) Option {
 	if own, ok := info.(*FileInfo); ok && own == nil {
 		info = nil
 	}
-	return func(e *Editor) { e.isConditional, e.expected = true, info }
+	return func(e *Editor) { e.isConditional, e.expected, e.token = true, info, nil }
+}
+
+// IfToken is [IfUnchanged] for a saved [FileInfo.ContentToken]. Processes of earlier releases refuse it.
+func IfToken(token string) Option {
+	return func(e *Editor) { e.isConditional, e.expected, e.token = true, nil, &token }
 }
 
 // Editor writes, renames and removes files with options. Several goroutines can share one.
@@ -35,6 +40,7 @@ type Editor struct {
 	isPermanent   bool
 	isConditional bool
 	expected      fs.FileInfo
+	token         *string
 }
 
 // With returns an editor that applies options to each change:
@@ -68,7 +74,7 @@ func (e *Editor) Upload(ctx context.Context, path string, source io.Reader) (*Fi
 	switch {
 	case !e.isConditional:
 		header.WriteMode = blocktreev1.WriteMode_WRITE_MODE_REPLACE
-	case e.expected == nil:
+	case e.expected == nil && e.token == nil:
 		header.WriteMode = blocktreev1.WriteMode_WRITE_MODE_CREATE
 	default:
 		file, err := e.expectedFile()
@@ -76,7 +82,10 @@ func (e *Editor) Upload(ctx context.Context, path string, source io.Reader) (*Fi
 			return nil, err
 		}
 		header.WriteMode = blocktreev1.WriteMode_WRITE_MODE_REPLACE_UNCHANGED
-		header.Replaced = &blocktreev1.ReplacedFile{FileId: file.FileId, Version: file.Version}
+		header.ReplacedToken = file.ContentToken
+		if file.FileId != nil {
+			header.Replaced = &blocktreev1.ReplacedFile{FileId: file.FileId, Version: file.Version}
+		}
 	}
 	return e.client.upload(ctx, header, source)
 }
@@ -92,7 +101,9 @@ func (e *Editor) Remove(ctx context.Context, path string) error {
 			return err
 		}
 		request.Kind = blocktreev1.RemoveKind_REMOVE_KIND_UNCHANGED
-		request.Expected = &blocktreev1.RemovedFile{FileId: file.FileId, Version: file.Version}
+		request.Expected = &blocktreev1.RemovedFile{
+			FileId: file.FileId, Version: file.Version, ContentToken: file.ContentToken,
+		}
 	}
 	_, err := e.client.files().Remove(ctx, request)
 	return err
@@ -108,6 +119,12 @@ func (e *Editor) Rename(ctx context.Context, from string, to string) error {
 }
 
 func (e *Editor) expectedFile() (*blocktreev1.FileInfo, error) {
+	if e.token != nil {
+		if *e.token == "" {
+			return nil, newInvalidError("the content token is empty: upgrade the process, or use IfUnchanged")
+		}
+		return &blocktreev1.FileInfo{ContentToken: *e.token}, nil
+	}
 	if e.expected != nil {
 		// Without an id, the process would accept any file.
 		if file, _ := e.expected.Sys().(*blocktreev1.FileInfo); file.GetFileId() != nil {

@@ -94,7 +94,7 @@ func (l *Listing) Next() bool {
 }
 
 // Entry returns the entry that Next has gone to.
-func (l *Listing) Entry() *DirEntry { return &DirEntry{l.entry} }
+func (l *Listing) Entry() *DirEntry { return &DirEntry{l.entry, l} }
 
 // Err returns the error that ended the listing, if there was one.
 func (l *Listing) Err() error { return l.err }

@@ -3,6 +3,8 @@
 package blocktree
 
 import (
+	"context"
+	"errors"
 	"io"
 	"io/fs"
 	"net/http"
@@ -11,6 +13,9 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"example.org/blocktree/blocktreev1"
+	"google.golang.org/grpc/codes"
 )
 
 func TestFS(t *testing.T) {
@@ -41,4 +46,55 @@ func TestFS(t *testing.T) {
 	file.Seek(1, io.SeekStart)
 	_, err = io.ReadAll(file)
 	expectReason(t, err, "CONFLICT")
+}
+
+// A damagedProcess lists "/" without descriptions, and can read nothing else.
+type damagedProcess struct{ scriptedProcess }
+
+func (*damagedProcess) List(_ context.Context, request *blocktreev1.ListRequest) (*blocktreev1.ListResponse, error) {
+	if request.Path != "/" {
+		return nil, &Error{Code: codes.DataLoss, Reason: "DATA_LOSS"}
+	}
+	entries := []*blocktreev1.DirectoryEntry{{Name: "damaged", IsDamaged: true}, {Name: "private", IsWithheld: true}}
+	return &blocktreev1.ListResponse{Entries: entries}, nil
+}
+
+func (*damagedProcess) Stat(context.Context, *blocktreev1.StatRequest) (*blocktreev1.StatResponse, error) {
+	return nil, &Error{Code: codes.DataLoss, Reason: "DATA_LOSS"}
+}
+
+func TestUnknownIsNotAbsent(t *testing.T) {
+	tree := newScriptedClient(t, &damagedProcess{}).FS(limited(t), "/")
+	entries, err := fs.ReadDir(tree, ".")
+	must(t, err)
+	_, err = entries[0].Info()
+	expectReason(t, err, "DATA_LOSS")
+	if _, err = entries[1].Info(); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("a withheld description gives %v", err)
+	}
+	for _, pattern := range []string{"*/*", "damaged"} {
+		_, err = fs.Glob(tree, pattern)
+		expectReason(t, err, "DATA_LOSS")
+	}
+}
+
+func TestContentTokens(t *testing.T) {
+	client, ctx := newDomain(t, 1).client(), limited(t)
+	former, err := client.Upload(ctx, "/file", strings.NewReader("1"))
+	must(t, err)
+	must(t, client.With(IfToken(former.ContentToken())).WriteFile(ctx, "/file", []byte("2")))
+	file, err := client.Open(ctx, "/file")
+	must(t, err)
+	defer file.Close()
+	token := file.info.ContentToken()
+	// After a restore, a description can have the present id and version, and stand for other content.
+	file.info.message.ContentToken = former.ContentToken()
+	_, err = file.ReadAt(make([]byte, 1), 0)
+	expectReason(t, err, "CONFLICT")
+	for _, stale := range []Option{IfUnchanged(file.info), IfToken(former.ContentToken())} {
+		expectReason(t, client.With(stale).WriteFile(ctx, "/file", nil), "FILE_CHANGED")
+		expectReason(t, client.With(stale).Remove(ctx, "/file"), "FILE_CHANGED")
+	}
+	expectReason(t, client.With(IfToken("")).WriteFile(ctx, "/file", nil), "INVALID_REQUEST")
+	must(t, client.With(IfToken(token)).Remove(ctx, "/file"))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"example.org/blocktree/blocktreev1"
+	"google.golang.org/protobuf/proto"
 )
 
 // FileInfo describes a file or directory. It is an [fs.FileInfo]; Sys returns the *blocktreev1.FileInfo, which has the
@@ -57,6 +58,19 @@ func (i *FileInfo) IsDir() bool { return i.message.Type == blocktreev1.FileType_
 // Sys returns the *blocktreev1.FileInfo.
 func (i *FileInfo) Sys() interface{} { return i.message }
 
+// ContentToken returns an opaque text that stands for this content of this file forever, also after a restore. It is
+// empty if the process runs an earlier release.
+func (i *FileInfo) ContentToken() string { return i.message.ContentToken }
+
+func (i *FileInfo) hasSameContent(other *FileInfo) bool {
+	a, b := i.message, other.message
+	if a.ContentToken != "" && b.ContentToken != "" {
+		return a.ContentToken == b.ContentToken
+	}
+	// Ids and versions repeat after a restore.
+	return proto.Equal(a.FileId, b.FileId) && a.Version == b.Version && a.ChangedNs == b.ChangedNs
+}
+
 func fileType(kind blocktreev1.FileType) fs.FileMode {
 	switch kind {
 	case blocktreev1.FileType_FILE_TYPE_DIRECTORY:
@@ -68,7 +82,10 @@ func fileType(kind blocktreev1.FileType) fs.FileMode {
 }
 
 // DirEntry is a name in a directory. It is an [fs.DirEntry].
-type DirEntry struct{ message *blocktreev1.DirectoryEntry }
+type DirEntry struct {
+	message *blocktreev1.DirectoryEntry
+	listing *Listing
+}
 
 // Name returns the name.
 func (e *DirEntry) Name() string { return e.message.Name }
@@ -80,10 +97,17 @@ func (e *DirEntry) IsDir() bool { return e.Type().IsDir() }
 func (e *DirEntry) Type() fs.FileMode { return fileType(e.message.Type) }
 
 // Info describes what it names, as of when the directory was listed. The error is [fs.ErrPermission] if the caller may
-// not know.
+// not know. If the listing could not read the file, Info asks again with the listing's context, and returns that error.
 func (e *DirEntry) Info() (fs.FileInfo, error) {
-	if e.message.Info == nil {
-		return nil, &fs.PathError{Op: "stat", Path: e.message.Name, Err: fs.ErrPermission}
+	if e.message.Info != nil {
+		return newFileInfo(e.Name(), e.message.Info)
+	} else if e.message.IsWithheld {
+		return nil, &fs.PathError{Op: "stat", Path: e.Name(), Err: fs.ErrPermission}
 	}
-	return newFileInfo(e.message.Name, e.message.Info)
+	request := &blocktreev1.StatRequest{Path: path.Join(e.listing.request.Path, e.Name())}
+	answer, err := e.listing.client.files().Stat(e.listing.ctx, request)
+	if err != nil {
+		return nil, &fs.PathError{Op: "stat", Path: e.Name(), Err: err}
+	}
+	return newFileInfo(e.Name(), answer.Info)
 }

@@ -87,9 +87,7 @@ func (f *File) begin(first *blocktreev1.ReadResponse) error {
 	if err != nil {
 		return err
 	}
-	if f.info != nil && (info.message.Version != f.info.message.Version ||
-		info.message.GetFileId().GetInode() != f.info.message.GetFileId().GetInode() ||
-		info.message.GetFileId().GetGeneration() != f.info.message.GetFileId().GetGeneration()) {
+	if f.info != nil && !info.hasSameContent(f.info) {
 		return &Error{
 			Code: codes.Aborted, Reason: reasonConflict, Message: "the file changed while it was being read: read it again",
 			Metadata: map[string]string{"path": f.path},
