@@ -199,6 +199,7 @@ class Cluster:
             else:
                 if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
+                del error  # Its traceback would keep the variables of all calling functions alive.
                 return answer
             asked.add(process)
             if self._memory and was_not_sent(error):

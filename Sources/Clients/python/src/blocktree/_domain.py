@@ -20,7 +20,7 @@ from ._fork import GUARD
 from ._lock import Lock
 from ._messages import CALL, SEND, Data, Handler, Services, payload
 from ._paths import parent
-from ._pending import PendingFile
+from ._pending import PendingFile, PendingText
 from ._profile import Profile
 from ._router import Router
 from ._source import Source
@@ -148,12 +148,11 @@ class Domain:
                 return self.append(path, content)
             return self.write(path, content, create=access == "x", if_unchanged=if_unchanged, permanent=permanent)
 
-        file: Any
-        if access == "r":
-            file = _files.OpenedFile(_files.Download(self._router, self.timeout, path), _files.PIECE)
-        else:
-            file = PendingFile(path, store, self._writing_offset(path, access))
-        return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline, write_through=True)
+        if access != "r":
+            pending: PendingFile = PendingFile(path, store, self._writing_offset(path, access))
+            return pending if "b" in mode else PendingText(pending, encoding or "utf-8", errors, newline)
+        file = _files.OpenedFile(_files.Download(self._router, self.timeout, path), _files.PIECE)
+        return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
 
     def _writing_offset(self, path: str, access: str) -> int:
         """The position at which writing begins. Raises the errors that programs expect from `open`, not `close`."""

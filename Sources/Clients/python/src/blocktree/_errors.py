@@ -164,6 +164,8 @@ def error_info(error: grpc.RpcError) -> error_details_pb2.ErrorInfo | None:
 
 def from_call(error: grpc.RpcError) -> Error:
     """Converts an error of gRPC to an error of this package."""
+    # A call raises itself. That cycle would keep the variables of all calling functions alive.
+    error.__traceback__ = None
     info = error_info(error)
     message = error.details() or error.code().name
     if info is None:

@@ -15,13 +15,14 @@ import grpc
 
 from ._errors import make_error
 from ._source import as_bytes
+from ._unwinding import is_cleanup_for, is_error
 from .v1 import filesystem_pb2 as fs
 
 
 class PendingFile(io.BufferedIOBase):
     """Collects data in a temporary file, and stores it in the domain when it is closed.
 
-    An exception, garbage collection or `discard` leaves the file in the domain as it was.
+    An error, garbage collection or `discard` leaves the file in the domain as it was.
     """
 
     mode: str = "wb"
@@ -69,17 +70,16 @@ class PendingFile(io.BufferedIOBase):
         return self._offset + self._content.truncate(None if size is None else size - self._offset)
 
     def close(self) -> None:
-        """Stores the content. During a new exception, discards the content and raises that exception again.
-
-        Wrappers and `finally` blocks close a file after a failure, too, and only the exception tells the difference.
-        """
+        """Stores the content. If a new error is leaving a block, discards the content and raises that error again."""
         if self.closed:
             return
         exception = sys.exc_info()[1]
-        if exception is not None and exception is not self._earlier_exception:
-            self.discard()
+        if exception is None or exception is self._earlier_exception or not is_cleanup_for(exception):
+            self.__exit__(None)
+            return
+        self.__exit__(type(exception), exception)
+        if is_error(exception):
             raise exception
-        self.__exit__(None)
 
     def commit(self) -> None:
         """Stores the content and closes the file, even while an exception is handled."""
@@ -91,6 +91,9 @@ class PendingFile(io.BufferedIOBase):
             self._check_process()
             if self._failure:
                 raise self._failure
+            if sys.is_finalizing():
+                # An upload needs threads, and would wait forever.
+                raise RuntimeError(f"{self.path} was not stored, because Python is shutting down; close it earlier")
             self._content.seek(0)
             self.info = self._store(self._content)
         finally:
@@ -102,9 +105,9 @@ class PendingFile(io.BufferedIOBase):
         self._content.close()
         super().close()
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None:
-            self.discard()
+    def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None = None, *_: object) -> None:
+        if kind is not None and (exception is None or is_error(exception) or self._pid != os.getpid()):
+            self._abandon(f"{kind.__name__} interrupted its writer")
         elif self.autocommit and not self.closed:
             self.commit()
         else:
@@ -115,10 +118,13 @@ class PendingFile(io.BufferedIOBase):
 
     def _dealloc_warn(self, _: object) -> None:
         """Discards an abandoned file. The wrappers of `io` call this when they are collected, before `close`."""
+        self._abandon("it was never closed")
+
+    def _abandon(self, reason: str) -> None:
         if self._is_pending:
             self.discard()
             if self._pid == os.getpid():
-                logging.getLogger("blocktree").warning("%s was not stored, because it was never closed", self.path)
+                logging.getLogger("blocktree").warning("%s was not stored, because %s", self.path, reason)
 
     def _check_open(self) -> None:
         if self.closed:
@@ -129,3 +135,16 @@ class PendingFile(io.BufferedIOBase):
         if self._pid != os.getpid():
             message = f"{self.path} is open for writing in the parent process; open it after the fork"
             raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FORKED")
+
+
+class PendingText(io.TextIOWrapper):
+    """Text over a `PendingFile`, which learns how the `with` block has ended."""
+
+    def __init__(self, file: PendingFile, encoding: str | None, errors: str | None, newline: str | None) -> None:
+        super().__init__(file, encoding, errors, newline, write_through=True)  # type: ignore[arg-type]
+        self._file: PendingFile = file
+
+    def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None = None, *_: object) -> None:
+        if not self.closed:
+            self.flush()
+        self._file.__exit__(kind, exception)

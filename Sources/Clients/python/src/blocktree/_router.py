@@ -3,7 +3,9 @@
 
 from __future__ import annotations
 
+import copy
 import time
+import traceback
 from collections.abc import Callable, Collection
 from typing import NamedTuple, NoReturn, TypeVar
 from urllib.parse import unquote
@@ -204,11 +206,13 @@ class Router:
             except Redirected as answer:
                 redirect = answer.redirect
             except Error as error:
+                # These frames refer to the error. That cycle would keep the variables of all calling functions alive.
+                traceback.clear_frames(error.__traceback__)
                 if error.may_be_done and changes:
                     raise error._about(original)  # Only these processes know whether the change was applied.
                 if error._is_unreachable:
                     # Other processes may know by now which cluster serves the path.
-                    unreachable[cluster.directory] = error
+                    unreachable[cluster.directory] = copy.copy(error)
                     if self.profile.dns and path and "/" not in self._clusters:
                         self.learn(Redirect("/", [], LIFETIME_MAX))  # DNS will name a process.
                     cluster = self.cluster(common or path, unreachable)
@@ -241,7 +245,7 @@ class Router:
             processes = known[0].processes if known else ()
             cluster = self.learn(redirect)
             if cluster.directory in unreachable and cluster.processes == processes:
-                raise unreachable[cluster.directory]._about(original)
+                raise unreachable.pop(cluster.directory)._about(original)
 
     @staticmethod
     def _check(redirect: Redirect, origin: str, path: str, hops: list[str], has_two_names: bool) -> None:

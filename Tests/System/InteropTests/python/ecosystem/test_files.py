@@ -77,18 +77,6 @@ def test_a_writer_stores_no_fragment(domain, path, mode, data, caplog):
     assert caplog.text.count("never closed") == 2
 
 
-def test_a_handler_of_an_exception_can_write_but_loses_nothing_silently(domain, path):
-    earlier = domain.open(path, "wb")
-    try:
-        raise KeyError
-    except KeyError:
-        with domain.open(path, "w") as file:
-            file.write("report")
-        with pytest.raises(KeyError):
-            earlier.close()
-    assert domain.read(path) == b"report"
-
-
 def test_closing_reports_a_changed_file(domain, path):
     with pytest.raises(blocktree.Error, match="FILE_CHANGED"), domain.open(path, "w", if_unchanged=domain.stat(path)):
         domain.write(path, b"other")
