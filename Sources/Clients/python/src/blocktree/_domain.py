@@ -82,12 +82,22 @@ class Domain:
             return False
         return True
 
-    def list(self, path: Path, *, with_info: bool = False) -> Iterator[fs.DirectoryEntry]:
-        """The entries of a directory, in no particular order. Fetches up to 1,000 at a time."""
+    def list(self, path: Path, *, with_info: bool = False, partial: bool = False) -> Iterator[fs.DirectoryEntry]:
+        """The entries of a directory, in no particular order. Fetches up to 1,000 at a time.
+
+        `with_info` raises the error of a file that is damaged or cannot be reached. With `partial`, its entry has no
+        `info` instead. An entry that the caller may not examine has `is_withheld`, and no `info`.
+        """
         request = fs.ListRequest(path=os.fsdecode(path), with_info=with_info)
         while True:
             page = self._files.List(request)
-            yield from page.entries
+            for entry in page.entries:
+                if with_info and not (partial or entry.is_withheld or entry.HasField("info")):
+                    try:
+                        entry.info.CopyFrom(self.stat(posixpath.join(request.path, entry.name), follow=False))
+                    except PermissionError:
+                        entry.is_withheld = True
+                yield entry
             if not page.next_cursor:
                 return
             request.cursor = page.next_cursor
@@ -107,7 +117,7 @@ class Domain:
 
     def read(self, path: Path) -> bytes:
         """Reads a whole file into memory."""
-        with self.open(path) as file:
+        with self._download(os.fsdecode(path)) as file:
             return file.read()
 
     @overload
@@ -127,7 +137,7 @@ class Domain:
         encoding: str | None = None,
         errors: str | None = None,
         newline: str | None = None,
-        if_unchanged: fs.FileInfo | None = None,
+        if_unchanged: fs.FileInfo | str | None = None,
         permanent: bool = False,
     ) -> Any:
         """Opens a file with the mode "r", "w", "x" or "a": as text in UTF-8, or with "b" as bytes.
@@ -151,8 +161,13 @@ class Domain:
         if access != "r":
             pending: PendingFile = PendingFile(path, store, self._writing_offset(path, access))
             return pending if "b" in mode else PendingText(pending, encoding or "utf-8", errors, newline)
-        file = _files.OpenedFile(_files.Download(self._router, self.timeout, path), _files.PIECE)
+        # A small file, such as a counter, arrives at once, so that reading it cannot conflict with a writer.
+        file: _files.OpenedFile = self._download(path, length=_files.BUFFER)
         return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
+
+    def _download(self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX) -> _files.OpenedFile:
+        """Opens a file for reading at `start`, and requests `length` bytes in the same call."""
+        return _files.OpenedFile(_files.Download(self._router, self.timeout, path, start, length), _files.BUFFER)
 
     def _writing_offset(self, path: str, access: str) -> int:
         """The position at which writing begins. Raises the errors that programs expect from `open`, not `close`."""
@@ -177,7 +192,7 @@ class Domain:
         *,
         create: bool = False,
         mode: int | None = None,
-        if_unchanged: fs.FileInfo | None = None,
+        if_unchanged: fs.FileInfo | str | None = None,
         permanent: bool = False,
     ) -> fs.FileInfo:
         """Writes a file with bytes, with the content of an open binary file, or with what an iterable yields.
@@ -187,15 +202,20 @@ class Domain:
         source has changed by then, or if the stored bytes are gone and the source can be read only once.
 
         With `if_unchanged`, the file must still have the content that this describes, or the reason is FILE_CHANGED.
+        Pass a description, or its `content_token`.
         Where a trash rule applies, the replaced content stays as a version, unless `permanent` is set.
         """
         how = fs.WRITE_MODE_CREATE if create else fs.WRITE_MODE_REPLACE
         header = fs.WriteHeader(write_mode=how, exact_mode=mode, replaced_to_trash=not (permanent or create))
         if if_unchanged is not None:
-            if create or not if_unchanged.HasField("file_id"):
-                raise ValueError("if_unchanged needs the description of an existing file, and excludes create")
             header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
-            header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
+            if isinstance(if_unchanged, str):
+                header.replaced_token = if_unchanged
+            elif if_unchanged.HasField("file_id"):
+                header.replaced_token = if_unchanged.content_token
+                header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
+            if create or not (header.replaced_token or header.HasField("replaced")):
+                raise ValueError("if_unchanged needs the description or token of an existing file, and excludes create")
         return Upload(self._router, self.timeout, source, header).run(os.fsdecode(path))
 
     def append(self, path: Path, source: Source, *, mode: int | None = None) -> fs.FileInfo:

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import io
 from typing import Any
 
@@ -26,6 +27,22 @@ SESSION = Method(
 
 # Bytes in a message: this size gives the best throughput.
 PIECE = 128 << 10
+# Bytes that an open file buffers.
+BUFFER: int = 4096
+# After this many consecutive bytes, a download requests the rest of the file.
+RUN_MAX: int = 8 << 20
+FILE_SIZE_MAX: int = 1 << 50
+
+
+def version_key(info: fs.FileInfo) -> str:
+    """Replaces the content token, which earlier releases do not send. Ids and versions alone repeat after a restore."""
+    return f"{info.file_id.generation}-{info.file_id.inode}-{info.version}-{info.changed_ns}"
+
+
+def has_same_content(first: fs.FileInfo, second: fs.FileInfo) -> bool:
+    if first.content_token and second.content_token:
+        return first.content_token == second.content_token
+    return version_key(first) == version_key(second)
 # Bytes in one atomic step of an append.
 STEP = 1 << 20
 # Bytes a second on the slowest supported link. gRPC shows no progress within a message, so it gets time for this rate.
@@ -62,22 +79,32 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
 
 
 class Download(io.RawIOBase):
-    """The content of one version of a file. Continues with another process after a failure."""
+    """The content of one version of a file. Continues with another process after a failure.
 
-    def __init__(self, router: Router, timeout: float, path: str) -> None:
+    It requests the bytes that are read, or as many as were read since the last seek if those are more.
+    """
+
+    def __init__(self, router: Router, timeout: float, path: str, start: int, length: int) -> None:
+        """Opens the file, and requests a first range, which can be empty."""
         self._router = router
         self._timeout = timeout
         self._path = path
-        self._position = 0
+        self._position = start
+        self._run_start: int = start
+        self._requested_end: int = start
         self._rest = memoryview(b"")
-        #: The stream with the next bytes; None before the first read.
+        #: The stream with the next bytes; None if they must be requested.
         self._call: Any = None
         self.info = fs.FileInfo()
-        self._open()
+        self._request(length)
 
-    def _open(self) -> None:
+    def _request(self, length: int) -> None:
+        # The length 0 would mean all bytes, so ask behind the end for none.
+        offset: int = min(self._position, FILE_SIZE_MAX) if length else FILE_SIZE_MAX
+        limit: int = length if offset + length < FILE_SIZE_MAX else 0
+
         def send(connection: Connection, path: str, _: OperationId | None, left: float) -> tuple[Any, Any]:
-            call = Stream(connection, READ, fs.ReadRequest(path=path, offset=self._position))
+            call = Stream(connection, READ, fs.ReadRequest(path=path, offset=offset, length=limit))
             return call, call.first(left)
 
         call, first = self._router.call(self._path, send, self._timeout)
@@ -85,23 +112,31 @@ class Download(io.RawIOBase):
             raise self._truncated()
         if not self.info.HasField("file_id"):
             self.info = first.info
-        elif (first.info.file_id, first.info.version) != (self.info.file_id, self.info.version):
+        elif not has_same_content(first.info, self.info):
             call.cancel()
             raise make_error(f"{self._path} changed while it was read", grpc.StatusCode.ABORTED, "CONFLICT")
-        self._call = call
-        self._rest = memoryview(first.data)
+        self._call, self._requested_end = call, min(self._position + length, self.info.size)
+        self._receive(first.data)
 
-    def _fill(self) -> bool:
-        """Waits for the next bytes. Returns whether there are any."""
+    def _receive(self, data: bytes) -> None:
+        self._rest = memoryview(data)
+        if self._position + len(data) >= self._requested_end:
+            # Wait for the end: a process closes a connection that cancels too many calls.
+            call, self._call = self._call, None
+            with contextlib.suppress(Error):
+                call.next()
+
+    def _fill(self, length: int) -> bool:
+        """Waits for the next bytes, and requests `length` if none are under way. Returns whether there are any."""
         while not self._rest and self._position < self.info.size:
             if self._call is None:
-                self._open()
+                self._request(length)
                 continue
             try:
                 response = self._call.next()
                 if response is None:
                     raise self._truncated()
-                self._rest = memoryview(response.data)
+                self._receive(response.data)
             except Error as error:
                 if error.code is not grpc.StatusCode.UNAVAILABLE:
                     raise error from None
@@ -115,7 +150,9 @@ class Download(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        if not self._fill():
+        run: int = self._position - self._run_start
+        # BufferedReader reads the last part of a range separately. That must not cause another request.
+        if not self._fill(max(len(buffer) + BUFFER, run) if run < RUN_MAX else FILE_SIZE_MAX):
             return 0
         count = min(len(buffer), len(self._rest))
         buffer[:count] = self._rest[:count]
@@ -124,11 +161,15 @@ class Download(io.RawIOBase):
         return count
 
     def readall(self) -> bytes:
+        return self.read_to(self.info.size)
+
+    def read_to(self, end: int) -> bytes:
+        """Reads up to a position, and requests no further bytes."""
         parts = []
-        while self._fill():
-            parts.append(self._rest)
-            self._position += len(self._rest)
-            self._rest = memoryview(b"")
+        while (left := end - self._position) > 0 and self._fill(left):
+            parts.append(self._rest[:left])
+            self._position += len(parts[-1])
+            self._rest = self._rest[left:]
         return b"".join(parts)
 
     def seekable(self) -> bool:
@@ -143,7 +184,7 @@ class Download(io.RawIOBase):
             raise ValueError(f"negative seek position {position}")
         if position != self._position:
             self._stop()
-            self._position = position
+            self._position = self._run_start = position
             self._rest = memoryview(b"")
         return position
 

@@ -89,3 +89,17 @@ def test_a_watch_begins_before_its_first_report_is_read(domain, folder):
     domain.write(f"{folder}/late", b"")
     assert not first.events
     assert next(event.path for report in reports for event in report.events) == f"{folder}/early"
+
+
+def test_a_token_tells_contents_with_one_id_and_version_apart(domain, path):
+    former = domain.stat(path).content_token
+    domain.write(path, bytes(10_000), if_unchanged=former)
+    with domain.open(path) as file:
+        file.info.content_token = former  # As after a restore.
+        with pytest.raises(blocktree.Error, match="CONFLICT"):
+            file.read()
+    for stale in [former, file.info]:
+        with pytest.raises(blocktree.Error, match="FILE_CHANGED"):
+            domain.write(path, b"", if_unchanged=stale)
+    with pytest.raises(ValueError):
+        domain.write(path, b"", if_unchanged="")
