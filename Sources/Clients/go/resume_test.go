@@ -100,7 +100,7 @@ func TestResumedUploads(t *testing.T) {
 		{"break break", len(content), true, "from 600000"},
 		{"break break", len(content), false, "from 600000"},
 		{"break gone", 2 << 20, true, "free from 0"},
-		{"break gone", 2 << 20, false, "free"},
+		{"break break gone", 2 << 20, false, "free"},
 		{"gone", 2 << 20, false, "from 0"},
 		{"change break", len(content), true, "free"},
 		{"lose", 2 << 20, true, "from 0 from 300000"},

@@ -9,8 +9,10 @@ import threading
 class Proxy:
     def __init__(self, address: tuple[str, int], target: tuple[str, int]) -> None:
         self._listener = socket.create_server(address)
-        #: The bytes that clients have sent through the proxy.
+        #: The bytes that clients have sent and received through the proxy.
         self.sent_byte_count = 0
+        self.received_byte_count = 0
+        self.port = self._listener.getsockname()[1]
         self._target = target
         self._lock = threading.RLock()
         self._sockets: set[socket.socket] = set()
@@ -71,6 +73,7 @@ class Proxy:
             while data := source.recv(256 << 10):
                 with self._lock:
                     self.sent_byte_count += 0 if is_answer else len(data)
+                    self.received_byte_count += len(data) if is_answer else 0
                     if self._bytes_until_cut is not None:
                         self._bytes_until_cut -= len(data)
                         if self._bytes_until_cut <= 0:

@@ -3,38 +3,42 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import glob
+import hashlib
 import os
-import posixpath
+import pathlib
 import re
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO, TypeVar
 
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
-from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
+from fsspec.implementations.local import make_path_posix, trailing_sep
+from fsspec.spec import AbstractFileSystem
 from fsspec.utils import stringify_path
 
 from ._domain import Domain, connect
-from ._errors import Error
-from ._files import PIECE, OpenedFile
-from ._pending import PendingFile
+from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
+from ._fsspec_files import BlocktreeFile as BlocktreeFile
+from ._fsspec_files import BlocktreeTransaction
+from ._listing import Listing
+from ._move import Move
+from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs
+from ._pending import PendingFile, PendingText
+from ._search import Search, depth_limit
 from ._source import Source, SourceReader
+from ._trees import DomainTree, Entry, LocalTree
 from .v1 import filesystem_pb2 as fs
-from .v1 import types_pb2 as types
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 
 Result = TypeVar("Result")
 
 URL_PREFIX: re.Pattern[str] = re.compile(r"bt://(?:([a-z2-7]{52})(?=/|\Z))?")
-TYPES: dict[int, str] = {
-    types.FILE_TYPE_FILE: "file",
-    types.FILE_TYPE_DIRECTORY: "directory",
-    types.FILE_TYPE_SYMBOLIC_LINK: "link",
-}
+LOCAL: Search = Search(LocalTree(), follows=True)
 
 
 def split_url(url: Any) -> tuple[str | None, str]:
@@ -45,44 +49,37 @@ def split_url(url: Any) -> tuple[str | None, str]:
     return prefix[1] if prefix else None, "/" + "/".join(name for name in names if name not in ("", "."))
 
 
-def describe(path: str, kind: int, info: fs.FileInfo) -> dict[str, Any]:
-    return {
-        "name": path,
-        "type": TYPES.get(kind, "other"),
-        "size": 0 if kind == types.FILE_TYPE_DIRECTORY else info.size,
-        "mode": info.mode,
-        "owner": info.owner,
-        "created": info.created_ns / 1e9,
-        "mtime": info.modified_ns / 1e9,
-        "id": (info.file_id.generation, info.file_id.inode),
-        "version": info.version,
-    }
+def with_slashes(paths: Any, absolute: Callable[[Any], str]) -> Paths:
+    """Makes one or several paths absolute, and keeps a slash at their end."""
+
+    def convert(path: Any) -> str:
+        return absolute(path).rstrip("/") + "/" if trailing_sep(stringify_path(path)) else absolute(path)
+
+    return convert(paths) if isinstance(paths, (str, os.PathLike)) else [convert(path) for path in paths]
 
 
-class BlocktreeFile(AbstractBufferedFile):
-    """One version of a file, opened for reading through the caches of fsspec."""
-
-    def __init__(self, filesystem: BlocktreeFileSystem, path: str, file: OpenedFile, **options: Any) -> None:
-        self._file: OpenedFile = file
-        super().__init__(filesystem, path, size=file.info.size, **options)
-
-    def _fetch_range(self, start: int, end: int) -> bytes:
-        self._file.seek(start)
-        return self._file.read(max(min(end, self._file.info.size) - start, 0))
-
-    def close(self) -> None:
-        self._file.close()
-        super().close()
+@contextlib.contextmanager
+def completely(file: PendingFile) -> Iterator[PendingFile]:
+    """Closes a file. Even the `sys.exit(0)` of a signal handler must not store a part of a copy."""
+    with file:
+        try:
+            yield file
+        except BaseException:
+            file._abandon("its copy was interrupted")
+            raise
 
 
 class BlocktreeFileSystem(AbstractFileSystem):
     """The files of a domain, as `bt:///PATH` or `bt://DOMAIN/PATH`. Writing a file creates missing directories.
 
     The options are those of `blocktree.connect`. With `permanent`, replaced and removed files skip the trash.
+
+    The inherited searches hide errors, and take every name with brackets for a pattern. So none of them is used.
     """
 
     protocol: str = "bt"
     root_marker: str = "/"
+    transaction_type: type = BlocktreeTransaction
 
     def __init__(
         self,
@@ -98,6 +95,9 @@ class BlocktreeFileSystem(AbstractFileSystem):
         super().__init__(**options)
         self.domain: Domain = connect(profile, process=process, address=address, timeout=timeout)
         self._permanent: bool = permanent
+        self._contents: Search = Search(DomainTree(self.domain), follows=True)
+        # Removals and moves change a link itself, and never its target.
+        self._names: Search = Search(DomainTree(self.domain), follows=False)
         self._check_domain(domain_id)
         # The inherited methods must refuse URLs of other domains, too, which a class method cannot recognize.
         self.__dict__["_strip_protocol"] = self._path
@@ -128,38 +128,86 @@ class BlocktreeFileSystem(AbstractFileSystem):
     # Descriptions
 
     def info(self, path: str, **_: Any) -> dict[str, Any]:
-        path = self._path(path)
-        info = self.domain.stat(path)
-        return describe(path, info.type, info)
-
-    def ls(self, path: str, detail: bool = True, **_: Any) -> list[Any]:
-        path = self._path(path)
-        try:
-            entries = sorted(self.domain.list(path, with_info=detail), key=lambda entry: entry.name)
-        except NotADirectoryError:
-            found = [self.info(path)]
-        else:
-            found = [describe(posixpath.join(path, entry.name), entry.type, entry.info) for entry in entries]
-        return found if detail else [entry["name"] for entry in found]
+        listing: Listing = Listing(self.domain, detail=True)
+        return listing.describe(listing.target(self._path(path)))
 
     def exists(self, path: str, **_: Any) -> bool:
-        """Unlike the inherited method, does not take an outage for a missing file."""
-        return self.domain.exists(self._path(path))
+        return self._names.stat(self._path(path), follow=True) is not None
 
     def lexists(self, path: str, **_: Any) -> bool:
-        return self.domain.exists(self._path(path), follow=False)
+        return self._names.lookup(self._path(path)) is not None
 
     def isfile(self, path: str) -> bool:
-        try:
-            return self.domain.stat(self._path(path)).type == types.FILE_TYPE_FILE
-        except (FileNotFoundError, NotADirectoryError):
-            return False
+        return bool((entry := self._names.stat(self._path(path), follow=True)) and entry.type == "file")
+
+    def isdir(self, path: str) -> bool:
+        return bool((entry := self._names.stat(self._path(path), follow=True)) and entry.is_directory)
+
+    def islink(self, path: str) -> bool:
+        return bool((entry := self._names.lookup(self._path(path))) and entry.is_link)
+
+    def ukey(self, path: str) -> str:
+        """Stands for one content of a file, even after a restore."""
+        info: fs.FileInfo = self.domain.stat(self._path(path))
+        return hashlib.sha256((info.content_token or version_key(info)).encode()).hexdigest()
+
+    def checksum(self, path: str) -> int:
+        return int(self.ukey(path)[:32], 16)
 
     def created(self, path: str) -> datetime.datetime:
         return datetime.datetime.fromtimestamp(self.info(path)["created"], datetime.timezone.utc)
 
     def modified(self, path: str) -> datetime.datetime:
         return datetime.datetime.fromtimestamp(self.info(path)["mtime"], datetime.timezone.utc)
+
+    # Searches
+
+    def ls(self, path: str, detail: bool = True, **_: Any) -> Any:
+        listing: Listing = Listing(self.domain, detail)
+        try:
+            entries: list[Entry] = listing.tree.entries(self._path(path))
+        except NotADirectoryError:
+            entries = [listing.tree.stat(self._path(path), follow=False)]
+        return (
+            list(listing.result(map(listing.search.resolved, entries)).values()) if detail else listing.result(entries)
+        )
+
+    def walk(
+        self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = None, **options: Any
+    ) -> Iterator[Any]:
+        """Raises the error of a directory that cannot be read, unless `on_error` is "omit" or a function."""
+        listing: Listing = Listing(self.domain, options.get("detail", False), on_error)
+        if top := listing.top(self._path(path)):
+            yield from listing.walk(top, depth_limit(maxdepth), topdown)
+
+    def find(
+        self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **options: Any
+    ) -> Any:
+        listing: Listing = Listing(self.domain, detail, options.get("on_error"))
+        top: Entry | None = listing.top(self._path(path))
+        found: list[Entry] = [top, *listing.search.below(top, depth_limit(maxdepth))] if top else []
+        return listing.result(entry for entry in found if withdirs or not entry.is_directory)
+
+    def glob(self, path: str, maxdepth: int | None = None, **options: Any) -> Any:
+        listing: Listing = Listing(self.domain, options.get("detail", False), options.get("on_error"))
+        pattern: str = str(with_slashes(path, self._path))
+        if not glob.has_magic(pattern):
+            return listing.result(filter(None, [listing.top(self._path(path))]))
+        found: list[Entry] = listing.search.matches(pattern, depth_limit(maxdepth))
+        return listing.result(entry for entry in found if options.get("withdirs", True) or not entry.is_directory)
+
+    def du(
+        self, path: str, total: bool = True, maxdepth: int | None = None, withdirs: bool = False, **options: Any
+    ) -> Any:
+        found: dict[str, Any] = self.find(path, maxdepth, withdirs, detail=True, **options)
+        sizes: dict[str, int] = {name: details["size"] for name, details in found.items()}
+        return sum(sizes.values()) if total else sizes
+
+    def expand_path(
+        self, path: Any, recursive: bool = False, maxdepth: int | None = None, assume_literal: bool = False, **_: Any
+    ) -> list[str]:
+        paths: list[str] = self._path(as_list(with_slashes(path, self._path)))
+        return self._contents.paths(paths, recursive, maxdepth, assume_literal)
 
     # Directories
 
@@ -184,31 +232,61 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self.domain.remove(self._path(path), permanent=self._permanent)
 
     def rm(self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None) -> None:
-        """Unlike the inherited method, leaves the target of a symbolic link alone."""
-        paths = set(self.expand_path(path, maxdepth=maxdepth))
-        for top in list(paths):
-            if recursive and self.domain.stat(top, follow=False).type == types.FILE_TYPE_DIRECTORY:
-                paths.update(self.find(top, maxdepth=maxdepth, withdirs=True))
-        for each in sorted(paths, reverse=True):
+        for each in reversed(self._names.paths(as_list(with_slashes(path, self._path)), recursive, maxdepth)):
             self.rm_file(each)
 
-    def mv(self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **options: Any) -> None:
-        """Renames one file or directory atomically. Copies and removes several, and between clusters."""
-        source, target = self._path(path1), self._path(path2)
-        if source == target:
+    def mv(self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **_: Any) -> None:
+        """Renames each file or directory atomically. Copies and removes only between clusters."""
+        source, target = with_slashes(path1, self._path), with_slashes(path2, self._path)
+        if source != target:
+            Move(self.domain, self._permanent).run(move_pairs(self._names, source, target, recursive, maxdepth))
+
+    def copy(
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        maxdepth: int | None = None,
+        on_error: str | None = None,
+        **options: Any,
+    ) -> None:
+        source, target = with_slashes(path1, self._path), with_slashes(path2, self._path)
+        pairs: PathLists = copy_pairs(self._contents, source, self._contents, target, recursive, maxdepth)
+        super().copy(*pairs, on_error=on_error or "raise", **options)
+
+    def get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
+        if isinstance(rpath, list) and isinstance(lpath, list) and len(rpath) == len(lpath):
+            super().get(rpath, lpath, callback=callback, **options)  # The targets can be open files.
             return
-        is_single = isinstance(source, str) and isinstance(target, str) and not glob.has_magic(source)
-        if is_single and maxdepth is None and not str(path1).endswith("/"):
-            if str(path2).endswith("/") or self.isdir(target):
-                target = posixpath.join(target, posixpath.basename(source))
-            self.domain.stat(source, follow=False)  # Create no directories for a missing source.
-            try:
-                self._with_parents(target, lambda to: self.domain.rename(source, to, permanent=self._permanent))
-                return
-            except Error as error:
-                if error.reason != "CROSS_GENERATION":
-                    raise
-        super().mv(path1, path2, recursive=recursive, maxdepth=maxdepth, **options)
+        source, target = with_slashes(rpath, self._path), with_slashes(lpath, make_path_posix)
+        pairs: PathLists = copy_pairs(self._contents, source, LOCAL, target, recursive, maxdepth)
+        for path in pairs[1] if isinstance(target, str) else ():
+            # On Windows, a name of the domain can contain a separator.
+            if not pathlib.Path(os.path.abspath(path)).is_relative_to(os.path.abspath(str(target))):
+                raise ValueError(f"cannot copy to {path}, which is outside {target}")
+        super().get(*pairs, callback=callback, **options)
+
+    def put(
+        self,
+        lpath: Any,
+        rpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
+        source, target = with_slashes(lpath, make_path_posix), with_slashes(rpath, self._path)
+        super().put(
+            *copy_pairs(LOCAL, source, self._contents, target, recursive, maxdepth), callback=callback, **options
+        )
 
     def _with_parents(self, url: str, create: Callable[[str], Result]) -> Result:
         path = self._path(url)
@@ -230,13 +308,16 @@ class BlocktreeFileSystem(AbstractFileSystem):
         **options: Any,
     ) -> Any:
         compression = get_compression(self._path(path), compression)
-        if compression is None or "r" in mode or "b" not in mode:
+        if "r" not in mode and "b" not in mode:
+            text: list[Any] = [options.pop(name, None) for name in ("encoding", "errors", "newline")]
+            return PendingText(self.open(path, mode.replace("t", "") + "b", compression=compression, **options), *text)
+        if compression is None or "r" in mode:
             return super().open(path, mode, block_size, cache_options, compression, **options)
         # The inherited method leaves it to garbage collection to close the file below a compressor.
         file: PendingFile = super().open(path, mode, **options)
 
         def store(content: BinaryIO) -> fs.FileInfo | None:
-            with file, compr[compression](file, mode="w") as compressor:
+            with completely(file), compr[compression](file, mode="w") as compressor:
                 shutil.copyfileobj(content, compressor)
             return file.info
 
@@ -253,11 +334,29 @@ class BlocktreeFileSystem(AbstractFileSystem):
     ) -> BlocktreeFile | PendingFile:
         if mode == "rb":
             path = self._path(path)
-            caching = {"cache_type": options.get("cache_type", "readahead"), "cache_options": cache_options}
-            return BlocktreeFile(self, path, self.domain.open(path), block_size=block_size, **caching)
+            caching = {"cache_type": options.get("cache_type", "none"), "cache_options": cache_options}
+            opened: OpenedFile = self.domain._download(path, length=FILE_SIZE_MAX if options.get("reads_all") else 0)
+            return BlocktreeFile(self, path, opened, block_size=block_size, **caching)
         file: PendingFile = self._with_parents(path, lambda to: self.domain.open(to, mode, permanent=self._permanent))
         file.autocommit = autocommit
         return file
+
+    def cat_file(self, path: str, start: int | None = None, end: int | None = None, **options: Any) -> Any:
+        if options.get("compression"):
+            return super().cat_file(path, start, end, **options)
+        start, end = int(start or 0), FILE_SIZE_MAX if end is None else int(end)
+        # A negative position needs the size first.
+        length: int = max(end - start, 0) if start >= 0 else 0
+        with self.domain._download(self._path(path), max(start, 0), length) as file:
+            start, end, _ = slice(start, end).indices(file.info.size)
+            file.raw.seek(start)
+            return file.raw.read_to(end)
+
+    def read_text(self, path: str, *arguments: Any, **options: Any) -> Any:
+        return super().read_text(path, *arguments, reads_all=True, **options)
+
+    def get_file(self, rpath: str, *arguments: Any, **options: Any) -> None:
+        super().get_file(rpath, *arguments, reads_all=True, **options)
 
     def pipe_file(self, path: str, value: bytes, mode: str = "overwrite", **_: Any) -> None:
         self._write(path, value, mode)
@@ -278,8 +377,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         if self.isdir(path1):
             self.makedirs(path2, exist_ok=True)
             return
-        with self.domain.open(self._path(path1)) as file:
-            # `mv` would remove the only copy next.
+        with self.domain._download(self._path(path1)) as file:
             if self.exists(path2) and self.domain.stat(self._path(path2)).file_id == file.info.file_id:
                 raise shutil.SameFileError(f"{path1} and {path2} are the same file")
             self._write(path2, file, "overwrite")
@@ -287,7 +385,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
     def _write(self, url: str, source: Source, mode: str) -> None:
         path = self._path(url)
         if self._intrans:
-            with self.open(path, "xb" if mode == "create" else "wb") as file:
+            with completely(self.open(path, "xb" if mode == "create" else "wb")) as file:
                 file.writelines(SourceReader(source, PIECE).pieces())
         else:
             self.makedirs(self._parent(path), exist_ok=True)

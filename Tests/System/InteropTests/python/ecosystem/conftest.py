@@ -4,7 +4,10 @@
 import uuid
 
 import blocktree
+import fsspec
 import pytest
+from blocktree.v1.filesystem_pb2 import MakeSymbolicLinkRequest
+from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
 
 
 @pytest.fixture(scope="session")
@@ -25,3 +28,18 @@ def path(domain, folder):
     """A file with the content "former"."""
     domain.write(f"{folder}/file", b"former")
     return f"{folder}/file"
+
+
+@pytest.fixture
+def bt():
+    return fsspec.filesystem("bt", timeout=300)
+
+
+@pytest.fixture
+def files(domain):
+    return domain.stub(FilesystemServiceStub)
+
+
+@pytest.fixture
+def link(files):
+    return lambda target, path: files.MakeSymbolicLink(MakeSymbolicLinkRequest(path=path, target=target))

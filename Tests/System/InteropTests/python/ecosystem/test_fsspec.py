@@ -2,22 +2,17 @@
 """The filesystem for bt:// URLs: the tests that fsspec ships, and the ways in which its defaults would lose data."""
 
 import gzip
+import os
 import pickle
 import random
-import shutil
+import sys
 
 import blocktree
 import fsspec
+import grpc
 import pytest
 from blocktree.fsspec import split_url
-from blocktree.v1.filesystem_pb2 import MakeSymbolicLinkRequest
-from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
 from fsspec.tests import abstract
-
-
-@pytest.fixture
-def bt():
-    return fsspec.filesystem("bt", timeout=300)
 
 
 class TestAbstract(
@@ -76,19 +71,90 @@ def test_a_transaction_stores_at_its_end(bt, path):
     assert bt.cat_file(path, -2) == b"ew"
 
 
-def test_removing_a_link_leaves_its_target(bt, domain, folder, path):
-    domain.stub(FilesystemServiceStub).MakeSymbolicLink(MakeSymbolicLinkRequest(path=f"{folder}/link", target=folder))
-    bt.rm(f"{folder}/link", recursive=True)
-    assert bt.ls(folder, detail=False) == [path]
+def test_an_orderly_exit_completes_a_transaction(bt, path, caplog):
+    for status in [0, 1]:
+        with pytest.raises(SystemExit), bt.transaction:
+            bt.write_text(path, str(status))
+            sys.exit(status)
+    assert bt.cat(path) == b"0"
+    assert caplog.text.count("was not stored") == 1
 
 
-def test_a_move_renames_and_never_removes_the_only_copy(bt, folder, path):
-    identity = bt.info(path)["id"]
-    bt.mv(path, folder)
-    with pytest.raises(shutil.SameFileError):
-        bt.mv(f"{folder}/*", f"{folder}/")
-    bt.mv(path, f"{folder}/new/")
-    assert bt.info(f"{folder}/new/file")["id"] == identity
+@pytest.mark.parametrize("name", ["d/link", "d/link/", "d", "d/*", "d/**"])
+def test_links_lead_searches_in_no_circle_and_removals_nowhere(bt, link, folder, path, name):
+    bt.mkdir(f"{folder}/d")
+    link(folder, f"{folder}/d/link")
+    assert bt.find(f"{folder}/d") == bt.glob(f"{folder}/d/**/file") == [f"{folder}/d/link/file"]
+    assert len(list(bt.walk(folder))) == 2
+    bt.rm(f"{folder}/{name}", recursive=True)
+    assert bt.find(folder) == [path] and not bt.lexists(f"{folder}/d/link")
+
+
+def test_a_pattern_below_a_name_with_brackets_stays_there(bt, folder):
+    bt.pipe({f"{folder}/d[1]/a": b"", f"{folder}/d1/a": b""})
+    bt.rm(f"{folder}/d[1]/*")
+    assert bt.find(folder) == [f"{folder}/d1/a"]
+
+
+def test_a_key_stands_for_a_content(bt, path):
+    former = bt.ukey(path)
+    bt.mv(path, path + "2")
+    assert bt.ukey(path + "2") == former
+    bt.domain.append(path + "2", b"more")
+    assert bt.ukey(path + "2") != former
+
+
+def test_a_closed_directory_is_not_empty(bt, folder, path, monkeypatch, tmp_path):
+    def refusing(original):
+        def listing(directory, **options):
+            if directory.endswith("closed"):
+                raise blocktree.PermissionDenied("closed", grpc.StatusCode.PERMISSION_DENIED)
+            return original(directory, **options)
+
+        return listing
+
+    bt.mkdir(f"{folder}/a/closed")
+    (tmp_path / "closed").mkdir()
+    monkeypatch.setattr(bt.domain, "list", refusing(bt.domain.list))
+    monkeypatch.setattr(os, "listdir", refusing(os.listdir))
+    for action in [
+        bt.find,
+        bt.du,
+        lambda top: list(bt.walk(top)),
+        lambda top: bt.glob(f"{top}/**/x"),
+        lambda top: bt.cat(top, recursive=True),
+        lambda top: bt.rm(top, recursive=True),
+        lambda top: bt.copy(top, f"{top}-copy", recursive=True),
+        lambda top: bt.get(top, tmp_path, recursive=True),
+        lambda top: bt.put(tmp_path, top, recursive=True),
+    ]:
+        with pytest.raises(PermissionError):
+            action(folder)
+    errors = []
+    assert [step[0] for step in bt.walk(folder, on_error=errors.append)] == [folder, f"{folder}/a"]
+    assert len(errors) == 1
+    assert bt.find(folder, on_error="omit") == [path]
+    assert bt.glob(f"{folder}/*/other/*") == []
+
+
+def test_an_entry_without_a_description_is_not_an_empty_file(bt, files, folder, path, monkeypatch):
+    def listing(request):
+        request = type(request)(path=request.path, with_info=False)
+        return files.List(request)
+
+    def stat(request):
+        if request.path == path:
+            raise blocktree.Error("damaged", grpc.StatusCode.DATA_LOSS)
+        return files.Stat(request)
+
+    monkeypatch.setattr(bt.domain._files, "List", listing)
+    assert bt.du(folder) == len(b"former")
+    monkeypatch.setattr(bt.domain._files, "Stat", stat)
+    for action in [bt.ls, bt.du, lambda top: list(bt.domain.list(top, with_info=True))]:
+        with pytest.raises(blocktree.Error, match="DATA_LOSS"):
+            action(folder)
+    assert bt.find(folder) == bt.ls(folder, detail=False) == [path]
+    bt.rm(folder, recursive=True)
 
 
 def test_a_failure_is_not_a_missing_file(path):

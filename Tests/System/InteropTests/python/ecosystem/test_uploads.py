@@ -87,7 +87,7 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
         ("break break", LONG, True, "from 600000"),
         ("break break", LONG, False, "from 600000"),
         ("break gone", SHORT, True, "free from 0"),
-        ("break gone", SHORT, False, "free"),
+        ("break break gone", SHORT, False, "free"),
         ("gone", SHORT, False, "from 0"),
         ("change break", LONG, True, "free"),
         ("lose", SHORT, True, "from 0 from 300000"),

@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Open files and transactions, in the form that fsspec expects."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
+from fsspec.transaction import Transaction
+
+from ._files import OpenedFile
+from ._unwinding import is_error
+
+
+class BlocktreeFile(AbstractBufferedFile):
+    """One version of a file, opened for reading. It reads ahead by itself, so it needs no cache of fsspec."""
+
+    def __init__(self, filesystem: AbstractFileSystem, path: str, file: OpenedFile, **options: Any) -> None:
+        self._file: OpenedFile = file
+        super().__init__(filesystem, path, size=file.info.size, **options)
+
+    def _fetch_range(self, start: int, end: int) -> bytes:
+        self._file.seek(start)
+        return self._file.read(max(min(end, self._file.info.size) - start, 0))
+
+    def readuntil(self, char: bytes = b"\n", blocks: int | None = None) -> Any:
+        """Without a cache, the inherited method would fetch megabytes for each line."""
+        if self.closed or self.cache.name != "none":
+            return super().readuntil(char, blocks)
+        line: bytearray = bytearray()
+        self._file.seek(self.tell())
+        while not line.endswith(char) and (part := self._file.peek()):
+            line += self.read(part.find(char[-1:]) + 1 or len(part))
+        return bytes(line)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
+class BlocktreeTransaction(Transaction):
+    """Treats the end of its `with` block as a single file does."""
+
+    def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None, traceback: object) -> None:
+        # An interrupted `put` has discarded its file, and a transaction must not store only the others.
+        if kind is not None and (is_error(exception) or not all(file._is_pending for file in self.files)):
+            for file in self.files:
+                file._abandon(f"{kind.__name__} interrupted its transaction")
+        else:
+            kind = None
+        super().__exit__(kind, exception, traceback)
