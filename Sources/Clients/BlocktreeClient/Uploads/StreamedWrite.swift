@@ -18,8 +18,7 @@ struct StreamedWrite: Sendable {
   /// On a thin link, the call waits behind the data that is still in transit.
   private static let cancellationTimeout: Duration = .seconds(10)
   private static let storedBeforeChange: BlocktreeError = BlocktreeError(
-    code: .failedPrecondition, reason: .fileChanged,
-    message: "The file was stored, but its source has changed since; copy it again.")
+    code: .failedPrecondition, message: "The file was stored, but its source has changed since; copy it again.")
 
   private let client: Client
   private var header: Blocktree_V1_WriteHeader
