@@ -27,6 +27,11 @@ extension MountedTree {
   /// Describes the present state of a file, even if it was renamed or has no name.
   func describe(_ node: FUSENode) async throws -> FileInfo {
     await self.waitForWrites(node)
+    if let file = self.state.withLock({ $0.nodes.file(node) }),
+      let info = self.lostWrites.with({ $0.placeholder(of: file) })
+    {
+      return info
+    }
     if let leases = self.tree.leases, let file = self.state.withLock({ $0.nodes.file(node) }),
       let info = leases.cachedInfo(of: file)
     {

@@ -18,6 +18,19 @@ extension MountedTree {
     return self.lostWrites.with { $0.isEmpty } ? nil : CallingProgram(thread: thread)
   }
 
+  /// Looks up a name. The writer of a refused file finds its placeholder.
+  func lookUpOrFindPlaceholder(_ place: EntryName, by thread: UInt32) async throws -> FUSEEntry {
+    do { return try await self.lookUp(place) } catch  where MountErrno(error).errorNumber == ENOENT {
+      // Opening a placeholder fails with ESTALE. The kernel's second attempt must find the name free, to create it.
+      guard let program = try self.programIfWritesWereLost(thread),
+        self.state.withLock({ $0.openRetries.canRetry(thread) }),
+        let path = try? self.path(of: place).path,
+        let info = self.lostWrites.with({ $0.placeholder(at: path, for: program) })
+      else { throw error }
+      return self.entryForReply(info, at: place, asked: .now)
+    }
+  }
+
   /// Notes that a program relies on the writes through an opening.
   ///
   /// - Parameter write: nil if the program opens the file.

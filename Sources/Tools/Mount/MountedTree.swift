@@ -269,7 +269,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   private func perform(_ request: FUSERequest) async throws -> FUSEReply {
     let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
     switch operation {
-    case .lookup(let name): return .entry(try await self.lookUp(self.entryName(name, in: node)))
+    case .lookup(let name):
+      return .entry(try await self.lookUpOrFindPlaceholder(self.entryName(name, in: node), by: thread))
     case .create(let name, let mode, let flags, _):
       return try await self.create(
         self.entryName(name, in: node), mode: mode, self.newFileAttributes(by: request), flags: flags, by: thread)

@@ -39,7 +39,8 @@ struct LateWriteTests {
     try await MountUser.run(mode) { user in
       user.refuse("large")
       for (name, text) in [("source", "text"), ("a", "large"), ("b", "large")] { try await user.write(text, to: name) }
-      for name: [UInt8] in ["a", "b", "source"] { try await user.ask(.unlink(name: name)) }
+      await #expect(throws: Self.full) { try await user.sync() }
+      for name in ["a", "b", "source"] { try await user.remove(name) }
       try await user.sync()
     }
   }
@@ -88,7 +89,7 @@ struct LateWriteTests {
     var losses = LostWrites()
     func lose(_ number: Int, by writers: Set<CallingProgram> = []) throws {
       let id = FileID(generation: 1, inode: UInt64(number))
-      losses.record(Self.full, of: id, at: try place("/a/f"), leaving: .nameless, writers: writers)
+      losses.record(Self.full, of: id, at: try place("/a/f"), leaving: .incomplete(nil), writers: writers)
     }
     try lose(1)
     try losses.recordRename(place("/a").path, to: place("/b"), exchanges: false)

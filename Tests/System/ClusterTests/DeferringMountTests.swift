@@ -38,6 +38,7 @@ struct DeferringMountTests {
     """
 
   private static let refusals: String = """
+    btrpc cluster raise-format
     btrpc mkdir /small; btrpc quota set /small 300K
     head -c 400K /dev/zero | tr -c x x > text; gzip < text | btrpc put - /small/a.gz
     folder=$PWD/small; mkdir $folder

@@ -268,8 +268,11 @@ package final class DeferredChanges: Sendable {
   private func finish(_ file: File, _ outcome: DeferredFileWriter.Outcome) {
     let id: FileID = file.content.info.id
     if let failure = outcome.failure {
+      var empty: FileInfo = file.content.info
+      (empty.size, empty.storedByteCount) = (0, 0)
       self.report(
-        failure.error, failure.effect, of: id, at: file.path, leaving: outcome.hasName ? .incomplete(nil) : .nameless)
+        failure.error, failure.effect, of: id, at: file.path,
+        leaving: outcome.hasName ? .incomplete(nil) : .nameless(placeholder: outcome.id == nil ? empty : nil))
     }
     self.updateAndWake { state in
       if let stored = outcome.id { state.ids.record(id, storedAs: stored) }

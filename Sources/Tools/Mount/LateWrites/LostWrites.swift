@@ -8,8 +8,9 @@ internal import Trust
 /// The writes that have failed after a mount had accepted them. Decides which later calls fail because of them.
 struct LostWrites: Sendable {
   enum Remains: Sendable {
-    /// The file has not got its name, which may belong to another client's file.
-    case nameless
+    /// The file has not got its name, which may belong to another client's file. Unless it is stored under another
+    /// name, it has a placeholder: an empty file that only its writers see, so that they can remove it.
+    case nameless(placeholder: FileInfo?)
     /// The file lacks at least these bytes; nil if their place is unknown.
     case incomplete(Range<UInt64>?)
     /// No incomplete file is left.
@@ -31,6 +32,7 @@ struct LostWrites: Sendable {
     var reportedDepth: Int?
 
     var isNameless: Bool { if case .nameless = self.remains { true } else { false } }
+    var placeholder: FileInfo? { if case .nameless(let info) = self.remains { info } else { nil } }
     var hasRemains: Bool { if case .nothing = self.remains { false } else { true } }
 
     func isAtOrBelow(_ place: PathAndFileID) -> Bool {
@@ -51,6 +53,12 @@ struct LostWrites: Sendable {
 
   func failure(ofNameless file: FileID, at path: TreePath) -> MountErrno? {
     self.losses[file].flatMap { $0.isNameless && $0.path == path ? $0.failure : nil }
+  }
+
+  func placeholder(of file: FileID) -> FileInfo? { self.losses[file]?.placeholder }
+
+  func placeholder(at path: TreePath, for program: CallingProgram) -> FileInfo? {
+    self.losses.values.first { $0.isNameless && $0.writers.contains(program) && $0.path == path }?.placeholder
   }
 
   // MARK: Recording
