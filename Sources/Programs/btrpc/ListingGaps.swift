@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import Trees
+internal import Trust
 
 /// Reports the parts of a listing that could not be read. The command continues, and ends with status 1.
 enum ListingGaps {
@@ -11,6 +12,15 @@ enum ListingGaps {
     case .known, .withheld: break
     case .damaged: self.report("the stored data is damaged; for details, see 'btrpc stat'", at: path)
     case .unavailable: self.report("this cannot be read now; for details, see 'btrpc stat'", at: path)
+    }
+  }
+
+  /// Reports the items of a trash whose descriptions could not be read.
+  static func check(_ files: [TrashedFile], _ client: Client) async {
+    var withheld: WithheldEntries = WithheldEntries(client)
+    for file in files {
+      let path: String = file.currentPath.description
+      self.check(await withheld.marked(file.entry, at: path), at: path)
     }
   }
 

@@ -17,12 +17,13 @@ struct ListingPage: Sendable {
   func response(_ request: RequestHead) async throws -> Response {
     var entries: [DirectoryEntry] = []
     var isTruncated = false
+    var withheld: WithheldEntries = WithheldEntries(self.site.client)
     for try await entry in self.site.client.list(self.path.text, includesInfo: true) {
       guard entries.count < Self.entryCountMax else {
         isTruncated = true
         break
       }
-      entries.append(entry)
+      entries.append(await withheld.marked(entry, at: self.path.appending(entry.name).text))
     }
     let order = request.query["sort"].flatMap(FileTable.Order.init) ?? .name
     // The names are useful even if the readers are unknown.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Trees
 
 /// The folders that a person owns or shares. They may lie below directories that the person cannot list.
 struct PersonalFolders: Sendable {
@@ -45,11 +46,12 @@ struct PersonalFolders: Sendable {
     guard let person = client.profile.person.flatMap(WebPath.init(tree:)) else { return ([], []) }
     var found: [WebPath: FileInfo] = [:]
     var unreachable: [WebPath] = []
+    var withheld: WithheldEntries = WithheldEntries(client)
     for directory in Set([WebPath.root, WebPath(names: ["home"]), person.parent ?? .root]) {
       let page = try await self.ifVisible { try await client.listPage(directory.text, includesInfo: true) }
       for entry in page?.entries ?? [] where entry.type == .directory {
         let path: WebPath = directory.appending(entry.name, meansDirectory: true)
-        switch entry.listedInfo {
+        switch await withheld.marked(entry, at: path.text).listedInfo {
         case .known(let info): found[path] = info
         case .withheld: break
         case .damaged, .unavailable: unreachable.append(path)

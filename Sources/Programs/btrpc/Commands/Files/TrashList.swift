@@ -67,7 +67,7 @@ struct TrashList: ClientCommand {
       for (place, error) in findings.unsearched.sorted(by: { $0.key < $1.key }) {
         ListingGaps.check(error, at: path.inSameForm(place).text)
       }
-      for file in findings.files { ListingGaps.check(file.entry, at: path.inSameForm(file.currentPath).text) }
+      await ListingGaps.check(findings.files, client)
       hiddenDirectory = hiddenDirectory ?? findings.hiddenDirectory
     }
     if self.options.json { return try JSONOutput.print(found.map { Item($0.file, foundAt: $0.argument) }) }

@@ -91,8 +91,11 @@ struct TreeCommand: ClientCommand {
     let isStale: LatchingFlag = LatchingFlag()
     do {
       let listing: DirectoryListing<Client> = client.list(item.path.text, includesInfo: needsInfo) { isStale.set() }
+      var withheld: WithheldEntries = WithheldEntries(client)
       for try await entry in listing where !self.directoriesOnly || entry.type == .directory {
-        if needsInfo { ListingGaps.check(entry, at: item.path.appending(entry.name).text) }
+        let place: String = item.path.appending(entry.name).text
+        let entry: DirectoryEntry = needsInfo ? await withheld.marked(entry, at: place) : entry
+        if needsInfo { ListingGaps.check(entry, at: place) }
         entries.append(entry)
       }
     } catch let error as BlocktreeError where item.level > 0 && error.code != .unavailable {
