@@ -58,7 +58,7 @@ struct Restore: AsyncParsableCommand {
   var keepsIncarnation = false
 
   @Flag(
-    name: .customLong("skip-damaged"), help: "If the backup is damaged, restore the intact files, and name the others.")
+    name: .customLong("accept-loss"), help: "If the backup is damaged, restore the intact files, and name the others.")
   var skipsDamage: Bool = false
 
   @Option(

@@ -154,7 +154,7 @@ struct StoredBackupTests {
     _ = try await self.verify(1)
     for (name, backup) in [("stored", "kept/*.backup"), ("single", "- < saved")] {
       let said = try await self.shell.succeed(
-        "btnode restore --skip-damaged --dir \(name) --root-key node/root-key.pem --backup \(backup)")
+        "btnode restore --accept-loss --dir \(name) --root-key node/root-key.pem --backup \(backup)")
       let named = (1...20).filter { said.contains("  /data/\($0) (") }
       let restored = try self.node.launch(["run", "--dir", "\(self.directory)/\(name)"])
       try await restored.ready()

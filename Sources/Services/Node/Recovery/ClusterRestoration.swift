@@ -236,7 +236,7 @@ package struct ClusterRestoration: Sendable {
     } catch let error as BlocktreeError where error.reason == .backupDamaged {
       throw NodeError.malformed(
         error.metadata["path"] ?? path,
-        why: "\(BackupFault.sentence(of: error)); to restore the intact files, add --skip-damaged")
+        why: "\(BackupFault.sentence(of: error)); to restore the intact files, add --accept-loss")
     }
     try snapshot.finish(hardState: LogTermAndVote(term: term))
     return (summary, term, salvage)
