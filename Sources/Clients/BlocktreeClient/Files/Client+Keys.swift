@@ -139,7 +139,11 @@ extension Client {
     }
     // If the cluster that serves the path cannot be asked now, still return the parent's tasks.
     let own: [BackgroundTask]
-    do { own = try await second.tasksOfServingCluster(at: path) } catch {
+    do {
+      // Without a route to the serving cluster, the parent would answer again.
+      _ = try await self.core.resolveAndConnectForWriting(path, timeout: second.timeout)
+      own = try await second.tasksOfAncestorCluster(at: path, levels: 0)
+    } catch {
       return (fromParent, error as? BlocktreeError)
     }
     let known = Set(fromParent.map(\.id))
