@@ -352,6 +352,14 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
     set {_uniqueStorage()._plainToken = newValue}
   }
 
+  /// The number of consecutive key changes, up to the present key, whose only reason was a removal with `keys_only`. At
+  /// most 256; a higher number counts as 0. Tasks do not seal data again for these changes. Any other key change must
+  /// set it to 0. Earlier releases drop it, so that the next task seals the data again.
+  public var keysOnlyRotations: UInt32 {
+    get {_storage._keysOnlyRotations}
+    set {_uniqueStorage()._keysOnlyRotations = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -952,7 +960,7 @@ nonisolated extension Blocktree_V1_InodeRecord: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ContentPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}size\0\u{3}sector_size\0\u{3}content_id\0\u{3}key_epoch\0\u{1}leaves\0\u{3}integrity_root\0\u{3}tree_levels\0\u{3}inline_content\0\u{3}modified_ns\0\u{3}acting_for\0\u{3}fencing_token\0\u{3}earlier_keys\0\u{3}directory_format\0\u{1}modified\0\u{3}directory_count\0\u{3}hole_count\0\u{3}plain_version\0\u{3}plain_token\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}size\0\u{3}sector_size\0\u{3}content_id\0\u{3}key_epoch\0\u{1}leaves\0\u{3}integrity_root\0\u{3}tree_levels\0\u{3}inline_content\0\u{3}modified_ns\0\u{3}acting_for\0\u{3}fencing_token\0\u{3}earlier_keys\0\u{3}directory_format\0\u{1}modified\0\u{3}directory_count\0\u{3}hole_count\0\u{3}plain_version\0\u{3}plain_token\0\u{3}keys_only_rotations\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -975,6 +983,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
     var _holeCount: UInt64 = 0
     var _plainVersion: UInt64 = 0
     var _plainToken: Data = Data()
+    var _keysOnlyRotations: UInt32 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1005,6 +1014,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
       _holeCount = source._holeCount
       _plainVersion = source._plainVersion
       _plainToken = source._plainToken
+      _keysOnlyRotations = source._keysOnlyRotations
     }
   }
 
@@ -1043,6 +1053,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
         case 18: try { try decoder.decodeSingularUInt64Field(value: &_storage._holeCount) }()
         case 19: try { try decoder.decodeSingularUInt64Field(value: &_storage._plainVersion) }()
         case 20: try { try decoder.decodeSingularBytesField(value: &_storage._plainToken) }()
+        case 21: try { try decoder.decodeSingularUInt32Field(value: &_storage._keysOnlyRotations) }()
         default: break
         }
       }
@@ -1115,6 +1126,9 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
       if !_storage._plainToken.isEmpty {
         try visitor.visitSingularBytesField(value: _storage._plainToken, fieldNumber: 20)
       }
+      if _storage._keysOnlyRotations != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._keysOnlyRotations, fieldNumber: 21)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1144,6 +1158,7 @@ nonisolated extension Blocktree_V1_ContentPart: SwiftProtobuf.Message, SwiftProt
         if _storage._holeCount != rhs_storage._holeCount {return false}
         if _storage._plainVersion != rhs_storage._plainVersion {return false}
         if _storage._plainToken != rhs_storage._plainToken {return false}
+        if _storage._keysOnlyRotations != rhs_storage._keysOnlyRotations {return false}
         return true
       }
       if !storagesAreEqual {return false}

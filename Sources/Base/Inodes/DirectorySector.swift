@@ -34,6 +34,11 @@ package struct DirectoryEntry: Hashable, Sendable {
     self.key != nil && (self.isMarkedCompromised || self.nextKey != nil || self.safeInDirectoryEpoch < directoryEpoch)
   }
 
+  /// Whether anything but the directory's keys-only rotations has compromised this key.
+  package func needsResealing(in directory: ContentPart) -> Bool {
+    self.isCompromised(in: UInt32(clamping: Int(directory.keyEpoch) - directory.keysOnlyRotations))
+  }
+
   package static func == (left: Self, right: Self) -> Bool {
     left.name == right.name && left.fileID == right.fileID && left.type == right.type && left.key == right.key
       && left.safeInDirectoryEpoch == right.safeInDirectoryEpoch

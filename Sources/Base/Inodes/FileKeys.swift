@@ -41,7 +41,7 @@ extension ContentPart {
   ///   - next: the key of the next epoch.
   /// - Throws: `malformed` if an epoch does not match, or the present key does not open the inline content;
   ///   `outOfRange` if the limit of epochs is reached and all of them still have sealed data.
-  package mutating func beginEpoch(from key: FileKey, to next: FileKey) throws(IntegrityError) {
+  package mutating func beginEpoch(from key: FileKey, to next: FileKey, keysOnly: Bool = false) throws(IntegrityError) {
     guard key.epoch == self.keyEpoch, key.epoch < .max, next.epoch == key.epoch + 1 else { throw .malformed }
     let cipher = SectorCipher(key: next, contentID: self.stableContentID)
     if !self.inlineContent.isEmpty {
@@ -57,5 +57,6 @@ extension ContentPart {
         SealedEpochKey(epoch: key.epoch, sealedKey: try cipher.seal(key.bytes, as: .earlierKey)), at: 0)
     }
     self.keyEpoch = next.epoch
+    self.keysOnlyRotations = keysOnly ? min(self.keysOnlyRotations + 1, RecordLimits.earlierKeysMax) : 0
   }
 }

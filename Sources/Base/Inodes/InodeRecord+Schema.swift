@@ -133,6 +133,9 @@ extension ContentPart: RecordPart {
     }
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
     self.unusedFencingToken = message.fencingToken
+    if message.keysOnlyRotations <= RecordLimits.earlierKeysMax {
+      self.keysOnlyRotations = Int(message.keysOnlyRotations)
+    }
     self.earlierKeys = message.earlierKeys.map { SealedEpochKey(epoch: $0.epoch, sealedKey: Array($0.sealedKey)) }
     self.directoryFormat = message.directoryFormat
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
@@ -163,6 +166,7 @@ extension ContentPart: RecordPart {
     if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.modified) { message.modified = time }
     message.actingFor = self.actingFor?.description ?? ""
     message.fencingToken = self.unusedFencingToken
+    message.keysOnlyRotations = UInt32(clamping: self.keysOnlyRotations)
     message.earlierKeys = self.earlierKeys.map { key in
       .with {
         $0.epoch = key.epoch

@@ -44,6 +44,9 @@ package struct ContentPart: Hashable, Sendable {
   package var unusedFencingToken: UInt64 = 0
   /// Keys of earlier epochs, each sealed under the next, newest first.
   package var earlierKeys: [SealedEpochKey] = []
+  /// The number of consecutive key changes, up to the present key, that only retired a trusted process. Data under the
+  /// keys that they have replaced needs no resealing.
+  package var keysOnlyRotations: Int = 0
   /// For a directory: the format of its entries.
   package var directoryFormat: UInt32 = 0
   /// For a directory: the number of its entries that are directories; nil if never counted.

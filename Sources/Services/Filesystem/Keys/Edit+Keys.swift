@@ -14,9 +14,10 @@ extension Edit {
   /// - Parameters:
   ///   - key: the present key.
   ///   - next: the new key. Its epoch must be the next one.
+  ///   - keysOnly: whether the only reason is that a trusted process was retired.
   ///   - isKept: selects the readcaps that get the new key. Others are removed.
   mutating func beginEpoch(
-    of file: FileID, from key: FileKey, to next: FileKey, keeping isKept: (Readcap) -> Bool
+    of file: FileID, from key: FileKey, to next: FileKey, keysOnly: Bool, keeping isKept: (Readcap) -> Bool
   ) async throws(FilesystemError) {
     var draft = try await self.draft(file)
     guard var content = draft.currentContent, var attributes = draft.currentAttributes, !draft.isRemoved else {
@@ -26,7 +27,10 @@ extension Edit {
     guard content.keyEpoch == key.epoch else { throw .contended }
     let former: ContentPart = content
     let isSetByHand = attributes.setsModificationTime(ofContentAt: content.version)
-    do { try content.beginEpoch(from: key, to: next) } catch {
+    let readcaps = await self.filesystem.resealedReadcaps(attributes.readcaps.filter(isKept), of: file, sealing: next)
+    // If a readcap could not be renewed, the task of its removed principal will not find this file.
+    let keepsData: Bool = keysOnly && readcaps.count == attributes.readcaps.count(where: isKept)
+    do { try content.beginEpoch(from: key, to: next, keysOnly: keepsData) } catch {
       guard error != .outOfRange else { throw .limitReached("key epochs") }
       throw .dataLoss(file, .record)
     }
@@ -36,7 +40,6 @@ extension Edit {
     content.markAsResealed(from: former)
     content.actingFor = nil
     draft.content = content
-    let readcaps = await self.filesystem.resealedReadcaps(attributes.readcaps.filter(isKept), of: file, sealing: next)
     if readcaps != attributes.readcaps || !attributes.extendedAttributes.isEmpty {
       attributes.readcaps = readcaps
       if !attributes.extendedAttributes.isEmpty {
@@ -86,7 +89,7 @@ extension Edit {
   ///
   /// - Parameters:
   ///   - directory: must be open in this edit.
-  ///   - mayKeepData: whether existing data may keep the former key, if ``KeysOnlyRotation`` covers all entries.
+  ///   - mayKeepData: whether existing data may keep the former key, if no entry needs resealing.
   mutating func rotateKey(
     of entry: DirectoryEntry, in directory: InodeState, mayKeepData: Bool, keeping isKept: (Readcap) -> Bool
   ) async throws(FilesystemError) {
@@ -96,32 +99,24 @@ extension Edit {
     if let foreign = parents.first(where: { $0.generation != entry.fileID.generation }) {
       throw .keyStandsElsewhere(foreign)
     }
-    guard let record = try await self.originalRecord(entry.fileID) else { throw .contended }
     let keysOnly: Bool = mayKeepData ? try await self.isKeysOnlyRotation(of: entry, in: directory, parents) : false
-    let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
-    try await self.beginEpoch(of: entry.fileID, from: key, to: next, keeping: isKept)
+    let next: FileKey = .random(epoch: key.epoch + 1)
+    try await self.beginEpoch(of: entry.fileID, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
     try await self.updateKeyInEntries(entry.fileID, key: next, in: directory, entry.name)
   }
 
-  /// Whether ``KeysOnlyRotation`` covers an entry, and all other names of its inode.
+  /// Whether neither an entry nor another name of its inode needs resealing.
   private mutating func isKeysOnlyRotation(
     of entry: DirectoryEntry, in directory: InodeState, _ parents: [FileID]
   ) async throws(FilesystemError) -> Bool {
-    guard try self.keysOnlyRotationCovers(entry, in: directory) else { return false }
+    if entry.needsResealing(in: try self.originalRecord(of: directory).content.part) { return false }
     if parents.count == 1 { return true }
     for parent in try await self.openParents(parents, of: entry.fileID, including: directory) {
-      for other in try await self.entries(of: entry.fileID, in: parent) {
-        guard try self.keysOnlyRotationCovers(other, in: parent) else { return false }
-      }
+      let content: ContentPart = try self.originalRecord(of: parent).content.part
+      let names: [DirectoryEntry] = try await self.entries(of: entry.fileID, in: parent)
+      if names.contains(where: { $0.needsResealing(in: content) }) { return false }
     }
     return true
-  }
-
-  private mutating func keysOnlyRotationCovers(_ entry: DirectoryEntry, in directory: InodeState)
-    throws(FilesystemError) -> Bool
-  {
-    let epoch: UInt32 = try self.originalRecord(of: directory).content.part.keyEpoch
-    return KeysOnlyRotation.covers(entry, directoryKey: directory.key, directoryEpoch: epoch)
   }
 
   /// Writes an inode's new key into all its entries in directories of its own generation.

@@ -98,15 +98,14 @@ extension KeyRotation {
   ) async throws(FilesystemError) {
     guard let present = entry.key, present.epoch < .max else { throw .limitReached("key epochs") }
     var entry = entry
+    // Only the process that plans the change knows its reason.
+    var mayKeepData: Bool = false
     if entry.nextKey == nil {
-      let record: InodeRecord? = try await self.core.newestRecord(entry.fileID)
-      entry.nextKey =
-        record.map { KeysOnlyRotation.nextKey(after: present, of: $0, keysOnly: $0.links.part.parents.count == 1) }
-        ?? .random(epoch: present.epoch + 1)
+      entry.nextKey = .random(epoch: present.epoch + 1)
       guard let planned = try await self.updateEntryKeys(entry, from: present, in: directory, drawn: true) else {
         throw .keyOutdated(entry.fileID)
       }
-      entry = planned
+      (entry, mayKeepData) = planned
     }
     guard let next = entry.nextKey else { return }
     let file = entry.fileID
@@ -115,7 +114,8 @@ extension KeyRotation {
       if record.content.part.keyEpoch == next.epoch { return true }
       try await self.core.verify(record)
       var edit = Edit(self.core, caller: .principal(self.core.identity.path))
-      try await edit.beginEpoch(of: file, from: present, to: next, keeping: { _ in true })
+      let keysOnly: Bool = mayKeepData && record.links.part.parents.count == 1
+      try await edit.beginEpoch(of: file, from: present, to: next, keysOnly: keysOnly, keeping: { _ in true })
       try await edit.updateKeyInEntries(file, key: next, in: nil)
       return try await self.core.commit(&edit) == nil ? nil : true
     }
@@ -126,43 +126,40 @@ extension KeyRotation {
     else { throw .contended }
     entry.key = next
     entry.nextKey = nil
-    entry.isMarkedCompromised = false
-    _ = try await self.updateEntryKeys(entry, from: present, in: directory, drawn: false)
+    // A mark that was set after a keys-only rotation was planned needs a rotation of its own.
+    _ = try await self.updateEntryKeys(
+      entry, from: present, in: directory, drawn: false, keepsMark: content.keysOnlyRotations > 0)
     self.core.names.forget(entry.fileID)
   }
 
-  /// Changes the keys in an inode's directory entries from `present` to those in `new`. Returns the changed entry; nil
-  /// if the entry no longer has the key `present`.
+  /// Changes the keys in an inode's directory entries from `present` to those in `new`. Returns the changed entry, and
+  /// whether it needed no resealing before; nil if the entry no longer has the key `present`.
   ///
   /// - Parameter drawn: whether to add a new next key. If false, the next key becomes the present one.
   private func updateEntryKeys(
-    _ new: DirectoryEntry, from present: FileKey, in directory: InodeState, drawn: Bool
-  ) async throws(FilesystemError) -> DirectoryEntry? {
-    let result = ResultBox<DirectoryEntry>()
+    _ new: DirectoryEntry, from present: FileKey, in directory: InodeState, drawn: Bool, keepsMark: Bool = false
+  ) async throws(FilesystemError) -> (DirectoryEntry, Bool)? {
+    let result = ResultBox<(DirectoryEntry, Bool)>()
     let request = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.core.sectors.sectorSize) {
       edit throws(FilesystemError) in
       edit.caller = .principal(self.core.identity.path)
       result.value = nil
-      let epoch = try edit.originalRecord(of: directory).content.part.keyEpoch
+      let content: ContentPart = try edit.originalRecord(of: directory).content.part
       let entries = try await edit.entries(of: new.fileID, in: directory).filter { $0.key == present }
       let planned = entries.compactMap(\.nextKey).first
-      let keysOnly: Bool = entries.allSatisfy {
-        KeysOnlyRotation.covers($0, directoryKey: directory.key, directoryEpoch: epoch)
-      }
-      let next: FileKey? = planned ?? (keysOnly ? new.nextKey : .random(epoch: present.epoch + 1))
       for var entry in entries {
+        let mayKeepData: Bool = !entry.needsResealing(in: content)
         if drawn {
-          entry.nextKey = next
-          if planned == nil { entry.safeInDirectoryEpoch = epoch }
+          entry.nextKey = planned ?? new.nextKey
+          if planned == nil { entry.safeInDirectoryEpoch = content.keyEpoch }
         } else {
           guard entry.nextKey == new.key else { continue }
           entry.key = new.key
           entry.nextKey = nil
-          // A mark that was set after a keys-only rotation was planned needs a rotation of its own.
-          if new.key.map(KeysOnlyRotation.count) == 0 { entry.isMarkedCompromised = false }
+          if !keepsMark { entry.isMarkedCompromised = false }
         }
         try await edit.update(entry, in: directory)
-        if entry.name == new.name { result.value = entry }
+        if entry.name == new.name { result.value = (entry, mayKeepData) }
       }
       return nil
     }

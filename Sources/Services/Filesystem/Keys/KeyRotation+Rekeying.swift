@@ -289,7 +289,7 @@ private struct RekeyRun {
 
   // MARK: Sectors
 
-  /// Seals all sectors below an inode with the newest keys, except those that ``KeysOnlyRotation`` covers.
+  /// Seals all sectors below an inode with the newest keys, unless all key changes were keys-only.
   mutating func resealTree(at file: FileID) async throws(FilesystemError) {
     try await self.visitTree(from: file) { run, state throws(FilesystemError) in try await run.reseal(state) }
   }
@@ -298,7 +298,7 @@ private struct RekeyRun {
     guard let record = try await self.filesystem.newestRecord(state.fileID) else { return }
     let content = record.content.part
     let byteCount = content.sectorCount * UInt64(content.sectorSize)
-    let keepsData: Bool = self.keysOnly || KeysOnlyRotation.covers(content, key: state.key)
+    let keepsData: Bool = self.keysOnly || content.earlierKeys.count <= content.keysOnlyRotations
     // A record has room for a limited number of former keys, and the next key change must not fail.
     let keptKeysMax = keepsData ? RecordLimits.earlierKeysMax / 2 : 0
     if content.earlierKeys.count > keptKeysMax { try await self.resealSectors(of: state) }

@@ -118,8 +118,8 @@ struct KeyRotation: Sendable {
         try await edit.rotateKey(of: entry, in: directory, mayKeepData: keysOnly, keeping: isKept)
         return file
       }
-      let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
-      try await edit.beginEpoch(of: file, from: key, to: next, keeping: isKept)
+      let next = FileKey.random(epoch: key.epoch + 1)
+      try await edit.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
       if entryKey != .with { try await edit.requireRemainingReadcap(of: file) }
       if entryKey == .replaceExisting { return file }
       entry.key = entryKey == .with ? next : nil
@@ -145,8 +145,8 @@ struct KeyRotation: Sendable {
       guard let record = try await edit.originalRecord(file) else { throw .notFound }
       guard record.content.part.keyEpoch == key.epoch else { throw .keyOutdated(file) }
       try await changing(&edit, record)
-      let next: FileKey = KeysOnlyRotation.nextKey(after: key, of: record, keysOnly: keysOnly)
-      try await edit.beginEpoch(of: file, from: key, to: next, keeping: isKept)
+      let next = FileKey.random(epoch: key.epoch + 1)
+      try await edit.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
       try await edit.requireRemainingReadcap(of: file)
       if try await self.core.commit(&edit) != nil { return self.core.keysFromReadcaps.note(next, of: file) }
       return try await self.core.results.find(operation, in: file.generation) != nil ? () : nil
