@@ -42,10 +42,14 @@ func (c *Client) Rename(ctx context.Context, from string, to string) error {
 	return c.With().Rename(ctx, from, to)
 }
 
-// ReadDir returns all entries of a directory, sorted by name. Use [Client.List] for large directories.
+// ReadDir returns all entries of a directory, sorted by name. Use [Client.List] for large directories, and to
+// learn whether the names are current.
 func (c *Client) ReadDir(ctx context.Context, path string) ([]fs.DirEntry, error) {
+	return sortedEntries(c.List(ctx, path))
+}
+
+func sortedEntries(listing *Listing) ([]fs.DirEntry, error) {
 	var entries []fs.DirEntry
-	listing := c.List(ctx, path)
 	for listing.Next() {
 		entries = append(entries, listing.Entry())
 	}
@@ -72,6 +76,7 @@ type Listing struct {
 	entry   *blocktreev1.DirectoryEntry
 	page    []*blocktreev1.DirectoryEntry
 	isLast  bool
+	isStale bool
 	err     error
 }
 
@@ -88,6 +93,7 @@ func (l *Listing) Next() bool {
 		}
 		l.page, l.request.Cursor = answer.Entries, answer.NextCursor
 		l.isLast = len(answer.NextCursor) == 0
+		l.isStale = l.isStale || answer.IsStale
 	}
 	l.entry, l.page = l.page[0], l.page[1:]
 	return true
@@ -95,6 +101,10 @@ func (l *Listing) Next() bool {
 
 // Entry returns the entry that Next has gone to.
 func (l *Listing) Entry() *DirEntry { return &DirEntry{l.entry, l} }
+
+// IsStale reports whether names may be missing or outdated: a page came from a cached copy, because the parent cluster
+// cannot be reached.
+func (l *Listing) IsStale() bool { return l.isStale }
 
 // Err returns the error that ended the listing, if there was one.
 func (l *Listing) Err() error { return l.err }

@@ -57,8 +57,18 @@ func (t *treeFS) ReadFile(name string) ([]byte, error) {
 	return withPath(t, "open", name, t.client.ReadFile)
 }
 
+// ReadDir returns stale entries with an error, so that walks, copies and searches do not pass as complete.
 func (t *treeFS) ReadDir(name string) ([]fs.DirEntry, error) {
-	return withPath(t, "readdir", name, t.client.ReadDir)
+	listing := t.client.List(t.ctx, path.Join(t.directory, name))
+	entries, err := withPath(t, "readdir", name, func(context.Context, string) ([]fs.DirEntry, error) {
+		return sortedEntries(listing)
+	})
+	if err == nil && listing.IsStale() {
+		message := "names may be missing, because the parent cluster cannot be reached"
+		stale := &Error{Code: codes.Unavailable, Reason: reasonParentUnreachable, Message: message}
+		err = &fs.PathError{Op: "readdir", Path: name, Err: stale}
+	}
+	return entries, err
 }
 
 func (t *treeFS) Stat(name string) (fs.FileInfo, error) {

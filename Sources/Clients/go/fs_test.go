@@ -78,6 +78,23 @@ func TestUnknownIsNotAbsent(t *testing.T) {
 	}
 }
 
+type staleProcess struct{ scriptedProcess }
+
+func (*staleProcess) List(context.Context, *blocktreev1.ListRequest) (*blocktreev1.ListResponse, error) {
+	return &blocktreev1.ListResponse{Entries: []*blocktreev1.DirectoryEntry{{Name: "old"}}, IsStale: true}, nil
+}
+
+func TestStaleListingFailsSearches(t *testing.T) {
+	client, ctx := newScriptedClient(t, &staleProcess{}), limited(t)
+	if listing := client.List(ctx, "/"); !listing.Next() || !listing.IsStale() {
+		t.Error("the listing is empty, or passes as current")
+	}
+	_, err := client.ReadDir(ctx, "/")
+	must(t, err)
+	_, err = fs.ReadDir(client.FS(ctx, "/"), ".")
+	expectReason(t, err, "PARENT_UNREACHABLE")
+}
+
 func TestContentTokens(t *testing.T) {
 	client, ctx := newDomain(t, 1).client(), limited(t)
 	former, err := client.Upload(ctx, "/file", strings.NewReader("1"))
