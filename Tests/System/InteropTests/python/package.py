@@ -85,7 +85,7 @@ def reads_any_part_of_a_file(scene):
         file = domain.open("/lines")
         domain.write("/lines", b"other")
         file.seek(len(data) - 1)
-        fails(blocktree.Error, "CONFLICT", file.read)
+        same(file.read(), data[-1:])
 
 
 @check

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import builtins
 import io
+import logging
 import os
 import posixpath
 import weakref
@@ -15,13 +16,14 @@ import grpc
 
 from . import _files, _messages, _watch
 from ._broadcast import Broadcast, HostResult
-from ._errors import make_error
+from ._errors import make_error, refuse_stale
 from ._fork import GUARD
 from ._lock import Lock
 from ._messages import CALL, SEND, Data, Handler, Services, payload
 from ._paths import parent
 from ._pending import PendingFile, PendingText
 from ._profile import Profile
+from ._ranges import RangeSource
 from ._router import Router
 from ._source import Source
 from ._stubs import FollowingChannel
@@ -33,6 +35,10 @@ from .v1.types_pb2 import FILE_TYPE_DIRECTORY
 
 Stub = TypeVar("Stub")
 Path = str | os.PathLike[str]
+
+
+def warn_stale(path: str) -> None:
+    logging.getLogger("blocktree").warning("%s may have other names, because its parent cluster is unreachable", path)
 
 
 class Domain:
@@ -82,15 +88,18 @@ class Domain:
             return False
         return True
 
-    def list(self, path: Path, *, with_info: bool = False, partial: bool = False) -> Iterator[fs.DirectoryEntry]:
+    def list(self, path: Path, *, with_info: bool = False, partial: bool = False, on_stale: Callable[[str], object] = warn_stale) -> Iterator[fs.DirectoryEntry]:
         """The entries of a directory, in no particular order. Fetches up to 1,000 at a time.
 
         `with_info` raises the error of a file that is damaged or cannot be reached. With `partial`, its entry has no
         `info` instead. An entry that the caller may not examine has `is_withheld`, and no `info`.
+        `on_stale` gets the path for each page from a cached copy, which may lack names. The default logs a warning.
         """
         request = fs.ListRequest(path=os.fsdecode(path), with_info=with_info)
         while True:
             page = self._files.List(request)
+            if page.is_stale:
+                on_stale(request.path)
             for entry in page.entries:
                 if with_info and not (partial or entry.is_withheld or entry.HasField("info")):
                     try:
@@ -110,7 +119,8 @@ class Domain:
         waiting = [os.fsdecode(path)]
         while waiting:
             directory = waiting.pop()
-            entries = sorted((entry.name, entry.type == FILE_TYPE_DIRECTORY) for entry in self.list(directory))
+            listed: Iterator[fs.DirectoryEntry] = self.list(directory, on_stale=refuse_stale)
+            entries = sorted((entry.name, entry.type == FILE_TYPE_DIRECTORY) for entry in listed)
             below = [name for name, is_directory in entries if is_directory]
             yield directory, below, [name for name, is_directory in entries if not is_directory]
             waiting += [posixpath.join(directory, name) for name in reversed(below)]
@@ -161,13 +171,14 @@ class Domain:
         if access != "r":
             pending: PendingFile = PendingFile(path, store, self._writing_offset(path, access))
             return pending if "b" in mode else PendingText(pending, encoding or "utf-8", errors, newline)
-        # A small file, such as a counter, arrives at once, so that reading it cannot conflict with a writer.
-        file: _files.OpenedFile = self._download(path, length=_files.BUFFER)
+        # Without a handle, a small file arrives at once, so that reading it cannot conflict with a writer.
+        file: _files.OpenedFile = self._download(path, length=_files.BUFFER, stays_open=True)
         return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
 
-    def _download(self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX) -> _files.OpenedFile:
+    def _download(self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX, stays_open: bool = False) -> _files.OpenedFile:
         """Opens a file for reading at `start`, and requests `length` bytes in the same call."""
-        return _files.OpenedFile(_files.Download(self._router, self.timeout, path, start, length), _files.BUFFER)
+        source: RangeSource = RangeSource(self._router, self.timeout, path)
+        return _files.OpenedFile(_files.Download(source, start, length, stays_open), _files.BUFFER)
 
     def _writing_offset(self, path: str, access: str) -> int:
         """The position at which writing begins. Raises the errors that programs expect from `open`, not `close`."""

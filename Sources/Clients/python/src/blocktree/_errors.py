@@ -189,6 +189,12 @@ def not_connected() -> Error:
     return make_error(f"{NOT_CONNECTED}: timed out", grpc.StatusCode.UNAVAILABLE)
 
 
+def refuse_stale(path: str) -> None:
+    """Fails a search whose listing comes from a cached copy."""
+    message: str = "Names may be missing, because the parent cluster cannot be reached"
+    raise make_error(message, grpc.StatusCode.UNAVAILABLE, "PARENT_UNREACHABLE")._about(path)
+
+
 def was_not_sent(error: Error) -> bool:
     """Whether no connection could be opened. Only the text of gRPC's error says so."""
     return not error.reason and str(error).startswith(NOT_CONNECTED)

@@ -4,20 +4,21 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import io
 from typing import Any
 
 import grpc
 
 from ._cluster import FILES, Patience
-from ._connection import Connection, Method, Stream
+from ._connection import Connection, Method
 from ._errors import Error, from_message, make_error
+from ._ranges import RangeSource
 from ._router import Router
 from ._source import Source, SourceReader
 from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
 
-READ = Method("unary_stream", FILES + "Read", fs.ReadRequest.SerializeToString, fs.ReadResponse.FromString)
 SESSION = Method(
     "stream_stream",
     FILES + "Session",
@@ -32,6 +33,10 @@ BUFFER: int = 4096
 # After this many consecutive bytes, a download requests the rest of the file.
 RUN_MAX: int = 8 << 20
 FILE_SIZE_MAX: int = 1 << 50
+# Bytes in one atomic step of an append.
+STEP = 1 << 20
+# Bytes a second on the slowest supported link. gRPC shows no progress within a message, so it gets time for this rate.
+RATE_MIN: int = 8 << 10
 
 
 def version_key(info: fs.FileInfo) -> str:
@@ -43,10 +48,6 @@ def has_same_content(first: fs.FileInfo, second: fs.FileInfo) -> bool:
     if first.content_token and second.content_token:
         return first.content_token == second.content_token
     return version_key(first) == version_key(second)
-# Bytes in one atomic step of an append.
-STEP = 1 << 20
-# Bytes a second on the slowest supported link. gRPC shows no progress within a message, so it gets time for this rate.
-RATE_MIN: int = 8 << 10
 
 
 def append(router: Router, timeout: float, path: str, source: Source, mode: int | None) -> fs.FileInfo:
@@ -78,48 +79,94 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
     return router.call(path, send, Patience(timeout, is_transfer=len(data) > PIECE), changes=True)
 
 
+class SeenBytes:
+    """A digest of the consecutive bytes that a reader has got."""
+
+    def __init__(self) -> None:
+        self.start: int = 0
+        self.end: int = 0
+        self.hash: Any = hashlib.sha256()
+
+    def add(self, position: int, data: bytes) -> bool:
+        """False if the bytes lie before the earlier ones, or leave a gap."""
+        if not self.end:
+            self.start = self.end = position
+        if not self.start <= position <= self.end:
+            return False
+        self.hash.update(data[self.end - position :])
+        self.end = max(self.end, position + len(data))
+        return True
+
+
 class Download(io.RawIOBase):
     """The content of one version of a file. Continues with another process after a failure.
 
     It requests the bytes that are read, or as many as were read since the last seek if those are more.
+    An open file continues with a later version only if that has all bytes that were read so far.
     """
 
-    def __init__(self, router: Router, timeout: float, path: str, start: int, length: int) -> None:
-        """Opens the file, and requests a first range, which can be empty."""
-        self._router = router
-        self._timeout = timeout
-        self._path = path
+    def __init__(self, source: RangeSource, start: int, length: int, stays_open: bool) -> None:
+        """Requests a first range, which can be empty. With `stays_open`, gets a handle instead if it can."""
+        self._source: RangeSource = source
+        self._path: str = source.path
+        # None if no other version is acceptable.
+        self._seen: SeenBytes | None = SeenBytes() if stays_open else None
         self._position = start
         self._run_start: int = start
         self._requested_end: int = start
         self._rest = memoryview(b"")
         #: The stream with the next bytes; None if they must be requested.
         self._call: Any = None
-        self.info = fs.FileInfo()
-        self._request(length)
+        self.info: fs.FileInfo = (source.hold() if stays_open else None) or fs.FileInfo()
+        if not self.info.HasField("file_id"):
+            self._request(length)
+
+    def pin_version(self) -> None:
+        self._seen = None
+
+    def _begin(self, offset: int, length: int) -> tuple[Any, Any]:
+        call, first = self._source.request(self.info, offset, length if offset + length < FILE_SIZE_MAX else 0)
+        if first is None:
+            raise self._truncated()
+        return call, first
 
     def _request(self, length: int) -> None:
         # The length 0 would mean all bytes, so ask behind the end for none.
-        offset: int = min(self._position, FILE_SIZE_MAX) if length else FILE_SIZE_MAX
-        limit: int = length if offset + length < FILE_SIZE_MAX else 0
-
-        def send(connection: Connection, path: str, _: OperationId | None, left: float) -> tuple[Any, Any]:
-            call = Stream(connection, READ, fs.ReadRequest(path=path, offset=offset, length=limit))
-            return call, call.first(left)
-
-        call, first = self._router.call(self._path, send, self._timeout)
-        if first is None:
-            raise self._truncated()
+        call, first = self._begin(min(self._position, FILE_SIZE_MAX) if length else FILE_SIZE_MAX, length)
         if not self.info.HasField("file_id"):
             self.info = first.info
         elif not has_same_content(first.info, self.info):
-            call.cancel()
-            raise make_error(f"{self._path} changed while it was read", grpc.StatusCode.ABORTED, "CONFLICT")
+            # A reader may have computed a range from the size, so only a read of everything accepts another file.
+            accepts: bool = self._is_same_file(first.info) or (self._position, length) == (0, FILE_SIZE_MAX)
+            if not (accepts and self._seen and not self._seen.end):
+                call.cancel()
+                (call, first), length = self._catch_up(), FILE_SIZE_MAX
+            self.info = first.info
         self._call, self._requested_end = call, min(self._position + length, self.info.size)
         self._receive(first.data)
 
+    def _is_same_file(self, info: fs.FileInfo) -> bool:
+        return (info.file_id, info.created_ns) == (self.info.file_id, self.info.created_ns)
+
+    def _catch_up(self) -> tuple[Any, Any]:
+        """Streams the rest of a changed file, after comparing the bytes that were read. Appends pass that check."""
+        if (seen := self._seen) and 0 < seen.end == self._position:
+            call, first = self._begin(seen.start, FILE_SIZE_MAX)
+            response, left, again = first, seen.end - seen.start, hashlib.sha256()
+            while response is not None and left > 0 and self._is_same_file(first.info):
+                again.update(response.data[:left])
+                if again.digest() == seen.hash.digest():
+                    return call, fs.ReadResponse(info=first.info, data=response.data[left:])
+                left -= len(response.data)
+                response = call.next()
+            call.cancel()
+        raise make_error(f"{self._path} changed while it was read", grpc.StatusCode.ABORTED, "CONFLICT")
+
     def _receive(self, data: bytes) -> None:
         self._rest = memoryview(data)
+        # A stream that reaches the end needs no further request, so spare it the digest.
+        if data and self._seen and (self._requested_end == self.info.size or not self._seen.add(self._position, data)):
+            self.pin_version()
         if self._position + len(data) >= self._requested_end:
             # Wait for the end: a process closes a connection that cancels too many calls.
             call, self._call = self._call, None
@@ -138,7 +185,7 @@ class Download(io.RawIOBase):
                     raise self._truncated()
                 self._receive(response.data)
             except Error as error:
-                if error.code is not grpc.StatusCode.UNAVAILABLE:
+                if error.code is not grpc.StatusCode.UNAVAILABLE and error.reason != "NO_SUCH_ACTOR":
                     raise error from None
                 self._call = None
         return bool(self._rest)
@@ -161,7 +208,7 @@ class Download(io.RawIOBase):
         return count
 
     def readall(self) -> bytes:
-        return self.read_to(self.info.size)
+        return self.read_to(FILE_SIZE_MAX)
 
     def read_to(self, end: int) -> bytes:
         """Reads up to a position, and requests no further bytes."""
@@ -190,6 +237,7 @@ class Download(io.RawIOBase):
 
     def close(self) -> None:
         self._stop()
+        self._source.release()
         super().close()
 
     def _stop(self) -> None:

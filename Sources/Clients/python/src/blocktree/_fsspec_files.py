@@ -9,7 +9,7 @@ from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 from fsspec.transaction import Transaction
 
 from ._files import OpenedFile
-from ._unwinding import is_error
+from ._unwinding import cause_of_exit, is_error
 
 
 class BlocktreeFile(AbstractBufferedFile):
@@ -20,8 +20,21 @@ class BlocktreeFile(AbstractBufferedFile):
         super().__init__(filesystem, path, size=file.info.size, **options)
 
     def _fetch_range(self, start: int, end: int) -> bytes:
+        self._file.raw.pin_version()  # Only caches call this, and they rely on one size and content.
         self._file.seek(start)
         return self._file.read(max(min(end, self._file.info.size) - start, 0))
+
+    def read(self, length: int | None = -1) -> Any:
+        if self.closed or self.cache.name != "none":
+            return super().read(length)
+        self._file.seek(self.tell())
+        count: int = -1 if length is None else int(length)
+        data: bytes = self._file.read() if count < 0 else b""
+        # The size limits the allocation, and can grow with each request.
+        while (left := min(count - len(data), self._file.info.size - self._file.tell())) > 0:
+            data += self._file.read(left)
+        self.loc, self.size = self._file.tell(), self._file.info.size
+        return data
 
     def readuntil(self, char: bytes = b"\n", blocks: int | None = None) -> Any:
         """Without a cache, the inherited method would fetch megabytes for each line."""
@@ -43,7 +56,9 @@ class BlocktreeTransaction(Transaction):
 
     def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None, traceback: object) -> None:
         # An interrupted `put` has discarded its file, and a transaction must not store only the others.
-        if kind is not None and (is_error(exception) or not all(file._is_pending for file in self.files)):
+        if kind is not None and (
+            is_error(cause_of_exit(exception)) or not all(file._is_pending for file in self.files)
+        ):
             for file in self.files:
                 file._abandon(f"{kind.__name__} interrupted its transaction")
         else:

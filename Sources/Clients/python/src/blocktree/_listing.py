@@ -22,11 +22,13 @@ def error_handler(on_error: Any) -> Callable[[Exception], object] | None:
 
 
 class Listing:
-    """Gives names, or with `detail` their descriptions. Links count as their targets."""
+    """Gives names, or with `detail` their descriptions. Links have their targets' types."""
 
-    def __init__(self, domain: Domain, detail: bool, on_error: Any = None) -> None:
+    def __init__(self, domain: Domain, detail: bool, on_error: Any = None, enters_links: bool = False) -> None:
         self.tree: DomainTree = DomainTree(domain, with_info=detail)
-        self.search: Search = Search(self.tree, follows=True, on_error=error_handler(on_error))
+        self.search: Search = Search(
+            self.tree, follows=True, on_error=error_handler(on_error), enters_links=enters_links
+        )
         self._domain: Domain = domain
         self._detail: bool = detail
 
@@ -70,16 +72,16 @@ class Listing:
             return self.target(path)
         return None
 
-    def walk(self, top: Entry, depth: float, topdown: bool, above: tuple[object, ...] = ()) -> Iterator[Any]:
+    def walk(self, top: Entry, depth: float, topdown: bool) -> Iterator[Any]:
         if not top.is_directory:
             yield top.path, self.result([]), self.result([top], lambda _: "")
-        elif depth >= 1 and top.id not in above and (found := self.search.children(top.path)) is not None:
+        elif depth >= 1 and (found := self.search.children(top.path)) is not None:
             entries: dict[str, Entry] = {entry.name: entry for entry in found}
-            below: Any = self.result((each for each in found if each.is_directory), lambda each: each.name)
-            files: Any = self.result((each for each in found if not each.is_directory), lambda each: each.name)
+            below: Any = self.result((each for each in found if self.search.enters(each)), lambda each: each.name)
+            files: Any = self.result((each for each in found if not self.search.enters(each)), lambda each: each.name)
             if topdown:
                 yield top.path, below, files
             for name in below:
-                yield from self.walk(entries[name], depth - 1, topdown, (*above, top.id))
+                yield from self.walk(entries[name], depth - 1, topdown)
             if not topdown:
                 yield top.path, below, files

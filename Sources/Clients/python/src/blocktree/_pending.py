@@ -15,7 +15,7 @@ import grpc
 
 from ._errors import make_error
 from ._source import as_bytes
-from ._unwinding import is_cleanup_for, is_error
+from ._unwinding import cause_of_exit, is_cleanup_for, is_error
 from .v1 import filesystem_pb2 as fs
 
 
@@ -76,6 +76,7 @@ class PendingFile(io.BufferedIOBase):
         exception = sys.exc_info()[1]
         if exception is None or exception is self._earlier_exception or not is_cleanup_for(exception):
             self.__exit__(None)
+            self._warn_if_doubtful(exception)
             return
         self.__exit__(type(exception), exception)
         if is_error(exception):
@@ -106,10 +107,12 @@ class PendingFile(io.BufferedIOBase):
         super().close()
 
     def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None = None, *_: object) -> None:
-        if kind is not None and (exception is None or is_error(exception) or self._pid != os.getpid()):
-            self._abandon(f"{kind.__name__} interrupted its writer")
+        cause: BaseException | None = cause_of_exit(exception, self._earlier_exception)
+        if kind is not None and (cause is None or is_error(cause) or self._pid != os.getpid()):
+            self._abandon(f"{(kind if cause is None else type(cause)).__name__} interrupted its writer")
         elif self.autocommit and not self.closed:
             self.commit()
+            self._warn_if_doubtful(exception and exception.__context__)
         else:
             super().close()
 
@@ -125,6 +128,11 @@ class PendingFile(io.BufferedIOBase):
             self.discard()
             if self._pid == os.getpid():
                 logging.getLogger("blocktree").warning("%s was not stored, because %s", self.path, reason)
+
+    def _warn_if_doubtful(self, handled: BaseException | None) -> None:
+        if is_error(handled) and handled is not self._earlier_exception:
+            message: str = "%s may be incomplete: it was closed while %s was handled; call commit() or discard() there"
+            logging.getLogger("blocktree").warning(message, self.path, type(handled).__name__)
 
     def _check_open(self) -> None:
         if self.closed:

@@ -38,8 +38,18 @@ def depth_limit(maxdepth: int | None) -> float:
 
 
 class Search:
-    def __init__(self, tree: Tree, follows: bool, on_error: Callable[[Exception], object] | None = None) -> None:
-        """With `follows`, links count as their targets. `on_error` gets the errors that would end a listing."""
+    def __init__(
+        self,
+        tree: Tree,
+        follows: bool,
+        on_error: Callable[[Exception], object] | None = None,
+        enters_links: bool = False,
+    ) -> None:
+        """With `follows`, links have their targets' types. `on_error` gets the errors that would end a listing.
+
+        With `enters_links`, results can lie outside the tree, so they must only be read.
+        """
+        self._enters_links: bool = enters_links
         self._tree: Tree = tree
         self._follows: bool = follows
         self._on_error: Callable[[Exception], object] | None = on_error
@@ -60,6 +70,9 @@ class Search:
     def resolved(self, entry: Entry) -> Entry:
         target: Entry | None = self.stat(entry.path, follow=True) if entry.is_link and self._follows else None
         return target._replace(is_link=True) if target else entry
+
+    def enters(self, entry: Entry) -> bool:
+        return entry.is_directory and (self._enters_links or not entry.is_link)
 
     def children(self, directory: str, pattern: str = "*") -> list[Entry] | None:
         """None if the directory is gone, or `on_error` has got its error."""
@@ -93,7 +106,8 @@ class Search:
         if depth >= 1 and top.is_directory and (patterns or top.id not in above):
             for entry in self.children(top.path, *patterns[:1]) or ():
                 yield entry
-                yield from self.below(entry, depth - 1, patterns[1:], () if patterns else (*above, top.id))
+                if self.enters(entry):
+                    yield from self.below(entry, depth - 1, patterns[1:], () if patterns else (*above, top.id))
 
     def matches(self, pattern: str, depth: float) -> list[Entry]:
         """The matches of a pattern, whose leading directories are literal if they exist. `depth` limits "**"."""
@@ -108,11 +122,19 @@ class Search:
         expression: re.Pattern[str] = re.compile(glob_translate(pattern[start:]))
         slash: str = "/" if pattern.endswith(("/", "/**")) else ""
         found: list[Entry] = [top, *self.below(top, len(leading) + (depth if "**" in names else 0), leading)]
-        return [each for each in found if expression.match(each.path[start:] + slash * each.is_directory)]
+        return [
+            each
+            for each in found
+            if expression.match(each.path[start:] + slash * (each.is_directory if each is top else self.enters(each)))
+        ]
+
+    def _has_wildcards(self, path: str) -> bool:
+        """For removals and moves, "[1]" alone makes no pattern: repeating rm("a[1]") must not remove "a1"."""
+        return glob.has_magic(path if self._follows else re.sub(r"\[\w\]", "", path))
 
     def is_pattern(self, path: str) -> bool:
         """A name that exists is literal."""
-        return glob.has_magic(path) and self.stat(path.rstrip("/"), follow=False) is None
+        return self._has_wildcards(path) and self.stat(path.rstrip("/"), follow=False) is None
 
     def expand(self, paths: Sequence[str], recursive: bool, maxdepth: int | None, literal: bool = False) -> list[Entry]:
         """The sorted entries that names and patterns select. Fails for a missing name, but not for a pattern."""
@@ -121,7 +143,7 @@ class Search:
             depth: float = depth_limit(maxdepth)
             if entry := self.lookup(path.rstrip("/") or "/"):
                 tops: list[Entry] = [entry]
-            elif glob.has_magic(path) and not literal:
+            elif self._has_wildcards(path) and not literal:
                 tops, depth = self.matches(path, depth), depth - 1
             else:
                 raise not_found(path)

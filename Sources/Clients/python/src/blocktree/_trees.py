@@ -7,9 +7,11 @@ import contextlib
 import os
 import posixpath
 import stat
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from ._domain import Domain
+from ._errors import refuse_stale
 from .v1 import filesystem_pb2 as fs
 from .v1 import types_pb2 as types
 
@@ -53,10 +55,10 @@ class DomainTree:
         info: fs.FileInfo = self._domain.stat(path, follow=follow)
         return domain_entry(path, info, info)
 
-    def entries(self, directory: str) -> list[Entry]:
+    def entries(self, directory: str, on_stale: Callable[[str], object] = refuse_stale) -> list[Entry]:
         return [
             domain_entry(posixpath.join(directory, each.name), each, each.info if each.HasField("info") else None)
-            for each in self._domain.list(directory, with_info=self._with_info, partial=True)
+            for each in self._domain.list(directory, with_info=self._with_info, partial=True, on_stale=on_stale)
         ]
 
 

@@ -15,7 +15,8 @@ from types import FrameType
 UNCONDITIONAL_JUMPS: frozenset[str] = frozenset(
     ["JUMP_ABSOLUTE", "JUMP_BACKWARD", "JUMP_BACKWARD_NO_INTERRUPT", "JUMP_FORWARD"]
 )
-HANDLER_ENDS: frozenset[str] = frozenset(["POP_EXCEPT", "RAISE_VARARGS", "RERAISE", "RETURN_CONST", "RETURN_VALUE"])
+HANDLER_ENDS: frozenset[str] = frozenset(["POP_EXCEPT", "RETURN_CONST", "RETURN_VALUE"])
+EXITS: tuple[str, ...] = ("_exit", "exit", "quit")
 
 
 def is_error(exception: BaseException | None) -> bool:
@@ -23,6 +24,19 @@ def is_error(exception: BaseException | None) -> bool:
     if isinstance(exception, SystemExit):
         return exception.code not in (0, None)
     return exception is not None and not isinstance(exception, GeneratorExit)
+
+
+def cause_of_exit(exception: BaseException | None, earlier: BaseException | None = None) -> BaseException | None:
+    """The exception itself, or the error for which a generator is closed. `earlier` never counts as that error."""
+    cause: BaseException | None = exception
+    own: set[FrameType] = set()
+    while isinstance(cause, GeneratorExit):
+        own.update(frame for frame, _ in traceback.walk_tb(cause.__traceback__))
+        cause = cause.__context__
+    # A generator that waits in an `except` clause has that clause's exception as the context.
+    if cause is None or cause is earlier or (cause.__traceback__ and cause.__traceback__.tb_frame in own):
+        return exception
+    return cause if cause is exception or is_cleanup_for(cause) else exception
 
 
 def is_cleanup_for(exception: BaseException) -> bool:
@@ -37,7 +51,7 @@ def is_cleanup_for(exception: BaseException) -> bool:
 
 
 def ends_exception(frame: FrameType) -> bool:
-    """Whether a frame is in an `except` clause that can end normally. Python shows that only in the bytecode.
+    """Whether a frame is in an `except` clause without a `raise` or failing exit ahead. Only the bytecode shows that.
 
     Such a clause leads to POP_EXCEPT. A `finally` block and the exit of a `with` block lead to RERAISE.
     """
@@ -49,9 +63,21 @@ def ends_exception(frame: FrameType) -> bool:
         if (index := waiting.pop()) in reached or index == len(code):
             continue
         name = reached[index] = code[index].opname
+        if name in ("RAISE_VARARGS", "RERAISE") or begins_failing_exit(code[index : index + 4]):
+            return False
+        if name == "LOAD_ASSERTION_ERROR" or code[index].argrepr.endswith("AssertionError"):
+            continue  # Assertions are expected to hold.
         # In Python 3.10, SETUP instructions point to the handlers of nested blocks.
         if code[index].opcode in dis.hasjrel + dis.hasjabs and not name.startswith("SETUP_"):
             waiting.append(indexes[code[index].argval])
         if name not in HANDLER_ENDS and name not in UNCONDITIONAL_JUMPS:
             waiting.append(index + 1)
-    return "POP_EXCEPT" in reached.values() and "RERAISE" not in reached.values()
+    return "POP_EXCEPT" in reached.values()
+
+
+def begins_failing_exit(code: list[dis.Instruction]) -> bool:
+    """Whether the instructions call `exit` with a status that may differ from 0."""
+    if code[0].opcode not in dis.hasname or not code[0].opname.startswith("LOAD") or code[0].argval not in EXITS:
+        return False
+    # A call without arguments has the value 0, too.
+    return next(each for each in code[1:] if each.opname != "PUSH_NULL").argval not in (0, None)

@@ -11,6 +11,7 @@ import os
 import pathlib
 import re
 import shutil
+import sys
 from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO, TypeVar
 
@@ -21,7 +22,7 @@ from fsspec.implementations.local import make_path_posix, trailing_sep
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import stringify_path
 
-from ._domain import Domain, connect
+from ._domain import Domain, connect, warn_stale
 from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
 from ._fsspec_files import BlocktreeTransaction
@@ -38,7 +39,7 @@ from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 Result = TypeVar("Result")
 
 URL_PREFIX: re.Pattern[str] = re.compile(r"bt://(?:([a-z2-7]{52})(?=/|\Z))?")
-LOCAL: Search = Search(LocalTree(), follows=True)
+LOCAL: Search = Search(LocalTree(), follows=True, enters_links=True)
 
 
 def split_url(url: Any) -> tuple[str | None, str]:
@@ -95,7 +96,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         super().__init__(**options)
         self.domain: Domain = connect(profile, process=process, address=address, timeout=timeout)
         self._permanent: bool = permanent
-        self._contents: Search = Search(DomainTree(self.domain), follows=True)
+        self._contents: Search = Search(DomainTree(self.domain), follows=True, enters_links=True)
         # Removals and moves change a link itself, and never its target.
         self._names: Search = Search(DomainTree(self.domain), follows=False)
         self._check_domain(domain_id)
@@ -162,10 +163,10 @@ class BlocktreeFileSystem(AbstractFileSystem):
 
     # Searches
 
-    def ls(self, path: str, detail: bool = True, **_: Any) -> Any:
+    def ls(self, path: str, detail: bool = True, on_stale: Callable[[str], object] = warn_stale, **_: Any) -> Any:
         listing: Listing = Listing(self.domain, detail)
         try:
-            entries: list[Entry] = listing.tree.entries(self._path(path))
+            entries: list[Entry] = listing.tree.entries(self._path(path), on_stale)
         except NotADirectoryError:
             entries = [listing.tree.stat(self._path(path), follow=False)]
         return (
@@ -183,10 +184,14 @@ class BlocktreeFileSystem(AbstractFileSystem):
     def find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **options: Any
     ) -> Any:
-        listing: Listing = Listing(self.domain, detail, options.get("on_error"))
+        # pyarrow reads local datasets with its own code, which enters links. It passes the same arguments as fsspec's
+        # rsync, which deletes the results, so only the caller tells them apart.
+        is_dataset: bool = sys._getframe(1).f_globals.get("__name__") == "pyarrow.fs"
+        listing: Listing = Listing(self.domain, detail, options.get("on_error"), enters_links=is_dataset)
         top: Entry | None = listing.top(self._path(path))
-        found: list[Entry] = [top, *listing.search.below(top, depth_limit(maxdepth))] if top else []
-        return listing.result(entry for entry in found if withdirs or not entry.is_directory)
+        found: list[Entry] = [top] if top and (withdirs or not top.is_directory) else []
+        found += listing.search.below(top, depth_limit(maxdepth)) if top else []
+        return listing.result(entry for entry in found if withdirs or not listing.search.enters(entry))
 
     def glob(self, path: str, maxdepth: int | None = None, **options: Any) -> Any:
         listing: Listing = Listing(self.domain, options.get("detail", False), options.get("on_error"))
@@ -207,7 +212,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, assume_literal: bool = False, **_: Any
     ) -> list[str]:
         paths: list[str] = self._path(as_list(with_slashes(path, self._path)))
-        return self._contents.paths(paths, recursive, maxdepth, assume_literal)
+        return Search(DomainTree(self.domain), follows=True).paths(paths, recursive, maxdepth, assume_literal)
 
     # Directories
 
@@ -251,6 +256,9 @@ class BlocktreeFileSystem(AbstractFileSystem):
         **options: Any,
     ) -> None:
         source, target = with_slashes(path1, self._path), with_slashes(path2, self._path)
+        if on_error == "ignore" and isinstance(target, str):
+            kept: list[str] = [path for path in as_list(source) if glob.has_magic(path) or self.lexists(path)]
+            source = source if kept == [source] else kept
         pairs: PathLists = copy_pairs(self._contents, source, self._contents, target, recursive, maxdepth)
         super().copy(*pairs, on_error=on_error or "raise", **options)
 
@@ -335,7 +343,8 @@ class BlocktreeFileSystem(AbstractFileSystem):
         if mode == "rb":
             path = self._path(path)
             caching = {"cache_type": options.get("cache_type", "none"), "cache_options": cache_options}
-            opened: OpenedFile = self.domain._download(path, length=FILE_SIZE_MAX if options.get("reads_all") else 0)
+            length: int = FILE_SIZE_MAX if options.get("reads_all") else 0
+            opened: OpenedFile = self.domain._download(path, length=length, stays_open=not length)
             return BlocktreeFile(self, path, opened, block_size=block_size, **caching)
         file: PendingFile = self._with_parents(path, lambda to: self.domain.open(to, mode, permanent=self._permanent))
         file.autocommit = autocommit

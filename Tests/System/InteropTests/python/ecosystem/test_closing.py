@@ -124,3 +124,40 @@ next(generator := rows())
 """
     end = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=300)
     assert f"{path} was not stored" in end.stderr
+
+
+@pytest.mark.parametrize(
+    ("ending", "content"),
+    [
+        *((ending, b"former") for ending in ["if file: raise", "sys.exit(1)", "sys.exit(file.path)"]),
+        *((ending, b"") for ending in ["pass", "assert file", "sys.exit(0)", "sys.exit()"]),
+    ],
+)
+def test_the_end_of_a_handler_decides_and_is_never_silent(domain, path, caplog, ending, content):
+    with contextlib.suppress(ZeroDivisionError, SystemExit):
+        exec(f"try: 1 / 0\nexcept Exception:\n file.close()\n {ending}", {"file": domain.open(path, "wb"), "sys": sys})
+    assert domain.read(path) == content
+    assert caplog.text.count(path) == 1
+
+
+def test_a_generator_discards_only_for_a_passing_error(domain, path, writer):
+    def rows(text):
+        with writer() as file:
+            yield file.write(text)
+            try:
+                raise ValueError
+            except ValueError:
+                yield
+
+    with pytest.raises(KeyError), contextlib.closing(rows("half")) as generator:
+        raise KeyError(next(generator))
+    assert domain.read(path) == b"former"
+    try:
+        raise KeyError(next(generator := rows("unrelated")))
+    except KeyError:
+        generator.close()
+    assert domain.read(path) == b"unrelated"
+    with contextlib.closing(rows("own")) as generator:
+        next(generator)
+        next(generator)
+    assert domain.read(path) == b"own"

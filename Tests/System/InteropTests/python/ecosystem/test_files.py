@@ -93,8 +93,10 @@ def test_a_watch_begins_before_its_first_report_is_read(domain, folder):
 
 def test_a_token_tells_contents_with_one_id_and_version_apart(domain, path):
     former = domain.stat(path).content_token
-    domain.write(path, bytes(10_000), if_unchanged=former)
+    domain.write(path, bytes(100_000), if_unchanged=former)
     with domain.open(path) as file:
+        file.read(1)
+        file.seek(50_000)
         file.info.content_token = former  # As after a restore.
         with pytest.raises(blocktree.Error, match="CONFLICT"):
             file.read()

@@ -10,8 +10,10 @@ import sys
 import blocktree
 import fsspec
 import grpc
+import pyarrow.parquet
 import pytest
 from blocktree.fsspec import split_url
+from fsspec.generic import rsync
 from fsspec.tests import abstract
 
 
@@ -84,7 +86,7 @@ def test_an_orderly_exit_completes_a_transaction(bt, path, caplog):
 def test_links_lead_searches_in_no_circle_and_removals_nowhere(bt, link, folder, path, name):
     bt.mkdir(f"{folder}/d")
     link(folder, f"{folder}/d/link")
-    assert bt.find(f"{folder}/d") == bt.glob(f"{folder}/d/**/file") == [f"{folder}/d/link/file"]
+    assert bt.find(f"{folder}/d") == bt.glob(f"{folder}/d/**/*") == [f"{folder}/d/link"]
     assert len(list(bt.walk(folder))) == 2
     bt.rm(f"{folder}/{name}", recursive=True)
     assert bt.find(folder) == [path] and not bt.lexists(f"{folder}/d/link")
@@ -163,3 +165,46 @@ def test_a_failure_is_not_a_missing_file(path):
     for action in [bt.exists, bt.isfile, bt.isdir, bt.find]:
         with pytest.raises(blocktree.Error):
             action(path)
+
+
+def test_only_readers_enter_a_linked_directory(bt, folder, link):
+    pyarrow.parquet.write_table(pyarrow.table({"a": [1]}), f"{folder}/kept/part", filesystem=bt)
+    for name in ["d", "empty"]:
+        bt.mkdir(f"{folder}/{name}")
+    link("../kept", f"{folder}/d/link")
+    link(".", f"{folder}/d/circle")
+    assert len(pyarrow.parquet.read_table(f"{folder}/d", filesystem=bt)) == 1
+    bt.copy(f"{folder}/d", f"{folder}/copy", recursive=True)
+    rsync(f"bt://{folder}/empty", f"bt://{folder}/d", delete_missing=True)
+    assert bt.expand_path(f"{folder}/d", recursive=True)[1:] == bt.find(f"{folder}/d")
+    bt.rm(bt.find(f"{folder}/d"))
+    assert bt.find(folder) == [f"{folder}/copy/link/part", f"{folder}/kept/part"]
+
+
+def test_a_stale_listing_fails_searches(bt, files, folder, path, monkeypatch, caplog):
+    def listing(request):
+        page = files.List(request)
+        page.is_stale = True
+        return page
+
+    monkeypatch.setattr(bt.domain._files, "List", listing)
+    for action in [
+        bt.find,
+        lambda top: list(bt.domain.walk(top)),
+        lambda top: bt.copy(top, f"{top}-copy", recursive=True),
+        lambda top: bt.mv(f"{top}/*", f"{top}-moved"),
+    ]:
+        with pytest.raises(blocktree.Unavailable, match="PARENT_UNREACHABLE"):
+            action(folder)
+    stale = []
+    assert bt.ls(folder, False) == bt.ls(folder, False, on_stale=stale.append) == [path]
+    assert stale == [folder] and caplog.text.count(folder) == 1
+
+
+def test_missing_names(bt, folder, path):
+    bt.copy([f"{folder}/missing", path], f"{folder}/copy/", on_error="ignore")
+    for action in [bt.rm, lambda name: bt.mv(name, f"{folder}/moved")]:
+        with pytest.raises(FileNotFoundError):
+            action(f"{folder}/fil[e]")
+    bt.rm(f"{folder}/fil[a-e]")
+    assert bt.find(folder) == [f"{folder}/copy/file"]

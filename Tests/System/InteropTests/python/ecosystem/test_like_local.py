@@ -5,6 +5,7 @@ import contextlib
 import glob
 import os
 import random
+from unittest import mock
 
 import blocktree
 import pytest
@@ -22,12 +23,21 @@ PATTERNS = ["*", "a*", "[ab]*", "?1"]
 class Reference(LocalFileSystem):
     """The local filesystem, with the intended differences that docs/fsspec.md lists."""
 
-    def ls(self, path, detail=False, **options):
-        entries = [self.info(each["name"]) if self.exists(each["name"]) else each for each in super().ls(path, True)]
+    is_copying = False
+
+    def ls(self, path, detail=False, is_search=False, **options):
+        def typed(entry):
+            has_type = self.isfile if is_search and not self.is_copying else self.exists
+            return self.info(entry["name"]) if has_type(entry["name"]) else entry
+
+        entries = list(map(typed, super().ls(path, True)))
         return entries if detail else [each["name"] for each in entries]
 
+    def walk(self, *arguments, **options):
+        return super().walk(*arguments, **{**options, "is_search": True})
+
     def du(self, path):
-        return sum(each.get("size", 0) for each in self.find(path, detail=True).values())
+        return sum(self.size(each) for each in self.find(path) if self.isfile(each))
 
     def glob(self, path, **options):
         root = os.path.dirname(path)
@@ -36,6 +46,10 @@ class Reference(LocalFileSystem):
         return super().glob(glob.escape(root) + path[len(root) :], **options)
 
     def copy(self, source, target, recursive):
+        with mock.patch.object(self, "is_copying", True):
+            self.copy_literally(source, target, recursive)
+
+    def copy_literally(self, source, target, recursive):
         if not self.lexists(source) or not glob.has_magic(source):
             return super().copy(source, target, recursive)
         # Give the name no chance to act as a pattern.

@@ -52,7 +52,7 @@ def test_only_the_range_is_transferred(domain, path, measure):
 def test_consecutive_reads_need_few_requests(bt, path, monkeypatch):
     bt.pipe(path, CONTENT)
     calls, original = [], bt.domain._router.call
-    monkeypatch.setattr(bt.domain._router, "call", lambda *arguments: calls.append(1) or original(*arguments))
+    monkeypatch.setattr(bt.domain._router, "call", lambda *given, **named: calls.append(1) or original(*given, **named))
     assert list(bt.open(path)) == list(io.BytesIO(CONTENT))
     assert len(calls) <= 10
 
