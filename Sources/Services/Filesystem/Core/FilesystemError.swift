@@ -155,7 +155,7 @@ extension FilesystemError: StatusConvertible {
     case .uploadGone:
       .init(
         .failedPrecondition,
-        "The interrupted upload cannot be continued, perhaps because another write needed its space; start it again.",
+        "The upload cannot be continued, as after a drain, a restore, a new key or a lack of space; start it again.",
         reason: "UPLOAD_GONE")
     case .outOfOrder:
       .init(
