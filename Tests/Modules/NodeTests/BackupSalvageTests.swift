@@ -2,8 +2,10 @@
 
 import BlocktreeClient
 import Inodes
+import Sectors
 import TestSupport
 import Testing
+import Trust
 
 @testable import Node
 @testable import SectorStore
@@ -62,9 +64,35 @@ struct BackupSalvageTests {
   @Test("a lost item takes only its dependents with it", arguments: [[0, 2], [2], [3, 4], [4, 3], [5, 6]])
   func lostItem(lost: [Int]) throws {
     let (_, items) = try self.salvage(damaging: lost[0]) { $0.replaceSubrange(..<4, with: [0, 0, 0, 0]) }
-    let rest = self.items.indices.dropLast().filter { !lost.contains($0) }.map { self.items[$0] }
+    var rest = self.items.indices.dropLast().filter { !lost.contains($0) }.map { self.items[$0] }
+    if lost[0] == 0 { rest.append(.fact(key: LostRecordsFact.key, value: [])) }
+    #expect(items.compactMap { LostRecordsFact.count(inItem: $0.encoded()) } == (lost[0] == 0 ? [1] : []))
     #expect(items.dropLast().map(\.cursor) == rest.map(\.cursor))
     #expect(items.last == .end(rest.reduce(into: SnapshotCounts()) { $0.count($1) }))
+  }
+
+  @Test("a file that has lost its groups gets one placeholder, also in a second salvage")
+  func lostGroup() throws {
+    let file = Inodes.FileID(generation: 1, inode: 5)
+    let signer = RecordSigner(key: SigningKey(), chainDigest: Digest32(sha256: []))
+    var content = ContentPart(
+      fileID: file, version: 1, size: 8 * 4_096, sectorSize: 4_096, contentID: Array(repeating: 1, count: 16),
+      modified: 0)
+    (content.treeLevels, content.integrityRoot) = (1, Digest32(sha256: [1]))
+    let rules = AccessRules(owner: .root, group: .root, mode: Mode(truncating: 0o644))
+    let record = try InodeRecord(
+      fileID: file, version: 1, content: signer.sign(content),
+      attributes: signer.sign(
+        AttributesPart(fileID: file, version: 1, type: .file, rules: rules, changed: 0, created: 0)),
+      links: signer.sign(LinksPart(fileID: file, version: 1, count: 1, parents: [.rootDirectory])))
+    var items: [SnapshotItem] = [.record(StoredRecord(inode: 5, version: 1, bytes: try record.serialized()))]
+    let end = SnapshotItem.end((items + [Self.blocks(5)]).reduce(into: SnapshotCounts()) { $0.count($1) })
+    for _ in 0..<2 {
+      var salvage = BackupSalvage()
+      items = try salvage.add(items.map(SnapshotItemScanner.Found.item) + [.gap, .item(end)])
+      #expect(items.removeLast() == end)
+      #expect(salvage.damagedInodes == [5] && items.compactMap(\.groupWithLostBlocks?.inode) == [5])
+    }
   }
 
   @Test("a backup that has lost a certificate or fact is refused", arguments: [7, 8])

@@ -76,7 +76,7 @@ public struct BackupSummary: Hashable, Sendable {
   public let itemByteCount: UInt64
   /// The files that lack data, because no process had it any more; at most 1,000. Empty if the backup is whole.
   public let damagedFiles: [FileID]
-  /// The number of further such files.
+  /// The number of further such files, and of files that the restore of a damaged backup has lost entirely.
   public let omittedDamagedFileCount: UInt64
 
   init?(_ validator: BackupItemValidator) {

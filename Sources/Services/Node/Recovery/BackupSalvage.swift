@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Inodes
 internal import SectorStore
+internal import Sectors
 internal import Trust
 
 /// The files that a restore could not bring back, because the backup is damaged.
@@ -19,6 +20,11 @@ struct BackupSalvage: Sendable {
     var isDirectory: Bool
     /// Too high for some files with holes, so it counts only near a gap.
     var awaitedBlockCount: UInt64
+    /// The most awaited tree nodes that may not exist, because they cover only holes.
+    var holeNodeCountMax: UInt64
+    var version: UInt64
+    /// The level of the top tree node, at least 1.
+    var topLevel: UInt8
   }
 
   private var files: [UInt64: File] = [:]
@@ -28,10 +34,16 @@ struct BackupSalvage: Sendable {
   /// The first items of a group that has several.
   private var partialGroup: [SnapshotBlocks] = []
   private var isAfterGap: Bool = false
-  /// The inode of the last blocks; 0 before all blocks, and the highest number after them.
-  private var position: UInt64 = 0
-  /// The inodes whose blocks may have been in gaps.
-  private var gaps: [ClosedRange<UInt64>] = []
+  /// The highest inode whose blocks may have been in a gap.
+  private var gapEnd: UInt64?
+  /// The inodes with records whose blocks have not ended yet, in order.
+  private var pendingInodes: ArraySlice<UInt64> = []
+  /// Files near gaps that lack no more blocks than their holes explain.
+  private var doubtfulInodes: [UInt64] = []
+  private var intactGroupCount: UInt64 = 0
+  private var lastGroup: BlockGroupKey?
+  /// Held back until the last item tells whether records are lost.
+  private var facts: [(key: String, value: [UInt8])] = []
   private(set) var damagedInodes: Set<UInt64> = []
   /// Nil until the last item has arrived.
   private(set) var lostRecordCount: UInt64?
@@ -63,20 +75,31 @@ struct BackupSalvage: Sendable {
         self.isAfterGap = true
         return []
       }
-      self.advance(to: item)
-      return try self.add(item)
+      let placeholders: [SnapshotItem] = self.advance(to: item)
+      return try placeholders + self.add(item)
     }
   }
 
-  private mutating func advance(to item: SnapshotItem) {
+  /// Returns placeholders for the files before this item that have lost groups.
+  private mutating func advance(to item: SnapshotItem) -> [SnapshotItem] {
     let next: UInt64 =
       switch item {
       case .record: 0
       case .blocks(let blocks): blocks.key.inode
       default: .max
       }
-    if self.isAfterGap, self.position <= next { self.gaps.append(self.position...next) }
-    (self.position, self.isAfterGap) = (next, false)
+    if exchange(&self.isAfterGap, with: false) { self.gapEnd = next }
+    var placeholders: [SnapshotItem] = []
+    while let inode = self.pendingInodes.first, inode < next {
+      self.pendingInodes.removeFirst()
+      guard let gapEnd, inode <= gapEnd, let file = self.files[inode], file.awaitedBlockCount > 0 else { continue }
+      if file.awaitedBlockCount > file.holeNodeCountMax {
+        placeholders += self.markAsDamaged(inode, file)
+      } else {
+        self.doubtfulInodes.append(inode)
+      }
+    }
+    return placeholders
   }
 
   private mutating func add(_ item: SnapshotItem) throws -> [SnapshotItem] {
@@ -85,7 +108,10 @@ struct BackupSalvage: Sendable {
       let record: InodeRecord? = try? InodeRecord(serialized: stored.bytes)
       let isDirectory: Bool = record?.attributes.part.type == .directory
       self.files[stored.inode] = File(
-        isDirectory: isDirectory, awaitedBlockCount: record.map { Self.blockCount(of: $0.content.part) } ?? 0)
+        isDirectory: isDirectory, awaitedBlockCount: record.map { Self.blockCount(of: $0.content.part) } ?? 0,
+        holeNodeCountMax: record.map { Self.holeNodeCountMax(of: $0.content.part) } ?? 0,
+        version: stored.version, topLevel: UInt8(clamping: max(record?.content.part.treeLevels ?? 1, 1)))
+      self.pendingInodes.append(stored.inode)
       if isDirectory { self.directories.add(item.encoded()) }
       self.counts.records += 1
     case .blocks(let blocks): return self.add(blocks)
@@ -98,22 +124,51 @@ struct BackupSalvage: Sendable {
     case .certificate:
       self.directories.add(item.encoded())
       self.counts.certificates += 1
-    case .fact: self.counts.facts += 1
+    case .fact(let key, let value):
+      self.facts.append((key, value))
+      return []
     case .end(let stated):
-      guard stated.facts == self.counts.facts, stated.certificates == self.counts.certificates,
+      guard stated.facts == UInt64(self.facts.count), stated.certificates == self.counts.certificates,
         stated.records >= self.counts.records
       else { throw Self.lostState }
       self.lostRecordCount = stated.records - self.counts.records
-      if stated.blockGroups != self.counts.blockGroups { self.noteFilesInGaps() }
-      return [.end(self.counts)]
+      if stated.blockGroups == self.intactGroupCount { self.doubtfulInodes = [] }
+      self.damagedInodes.formUnion(self.doubtfulInodes)
+      self.noteLostFiles(stated.records - self.counts.records)
+      // It is too late for their placeholders.
+      self.noteLostFiles(UInt64(self.doubtfulInodes.count))
+      self.counts.facts = UInt64(self.facts.count)
+      return self.facts.map { SnapshotItem.fact(key: $0.key, value: $0.value) } + [.end(self.counts)]
     }
     return [item]
   }
 
-  private mutating func noteFilesInGaps() {
-    for (inode, file) in self.files where file.awaitedBlockCount > 0 && self.gaps.contains(where: { $0 ~= inode }) {
-      self.damagedInodes.insert(inode)
-    }
+  private mutating func noteLostFiles(_ count: UInt64) {
+    guard count > 0 else { return }
+    let former: [UInt8] = self.facts.first { $0.key == LostRecordsFact.key }?.value ?? []
+    self.facts.removeAll { $0.key == LostRecordsFact.key }
+    self.facts.append((LostRecordsFact.key, LostRecordsFact.value(adding: count, to: former)))
+    self.facts.sort { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
+  }
+
+  /// A store takes a missing group for a hole, so scrubs and backups need a placeholder to see the loss. It goes into
+  /// the group after the top tree node, where it hides no intact block and no hole.
+  private mutating func markAsDamaged(_ inode: UInt64, _ file: File) -> [SnapshotItem] {
+    self.damagedInodes.insert(inode)
+    // An earlier restore may have marked the file.
+    if let last = self.lastGroup, (last.inode, last.level, last.group) >= (inode, file.topLevel, 1) { return [] }
+    let bytes: [UInt8] = LostBlockPlaceholder.bytes(checksum: 0, byteCount: TreeShape.nodeByteCount)
+    let blocks: SnapshotBlocks = SnapshotBlocks(
+      key: BlockGroupKey(inode: inode, level: file.topLevel, group: 1), version: file.version, mask: 1, skipped: 0,
+      checksums: [UInt32(truncatingIfNeeded: Checksum.of(bytes))], bytes: bytes)
+    self.counts.blockGroups += 1
+    return [.blocks(blocks)]
+  }
+
+  private static func holeNodeCountMax(of content: ContentPart) -> UInt64 {
+    let holes: UInt64 = content.knownHoleSectorCount
+    return holes == 0 || content.treeLevels == 0
+      ? 0 : holes / UInt64(TreeShape.leavesPerNode) * 2 + UInt64(content.treeLevels)
   }
 
   private static func blockCount(of content: ContentPart) -> UInt64 {
@@ -144,6 +199,8 @@ struct BackupSalvage: Sendable {
     guard count == blocks.presentBlockMask.nonzeroBitCount else { return [] }
     self.files[inode]?.awaitedBlockCount -= min(UInt64(count), file.awaitedBlockCount)
     self.counts.blockGroups += 1
+    self.intactGroupCount += 1
+    self.lastGroup = blocks.key
     let items: [SnapshotItem] = exchange(&self.partialGroup, with: []).map(SnapshotItem.blocks)
     if file.isDirectory { for item in items { self.directories.add(item.encoded()) } }
     return items

@@ -275,6 +275,7 @@ struct BackupTally {
       self.digest?.update(item)
       self.outlineDigest.update(BackupPiece.outline(of: item))
       self.itemCount += 1
+      self.damagedInodeCount += LostRecordsFact.count(inItem: item) ?? 0
       self.byteCount += UInt64(item.count)
     }
     if let counts = page.counts { self.counts = counts }
