@@ -103,7 +103,63 @@ struct BackupDamageTests {
     _ = try await self.add(second: 2)
     try await self.damage(try await self.add(second: 3).piece)
     _ = try await self.store.checkAndQuarantine()
-    #expect(try await self.store.prune(BackupRetention(last: 1)).removed == [oldest])
+    #expect(try await self.store.prune(BackupRetention(last: 1), suspects: []).removed == [oldest])
+  }
+
+  @Test("a missing piece that only the profile knows counts in pruning, and gets a note before a backup")
+  func suspects() async throws {
+    _ = try await self.add(second: 1)
+    let (id, piece) = try await self.add(second: 2)
+    try await self.store.location.remove(StoredBackup.relativePath(of: piece))
+    let suspects = [StoredBackup.fileName(of: piece)]
+    #expect(try await self.store.prune(BackupRetention(last: 1), suspects: suspects).removed == [])
+    try await BackupHealing(self.store, suspects: suspects).prepare()
+    #expect(try await BackupHealing(self.store).finish() == [id])
+  }
+
+  @Test("backups after a restore that lost files do not displace the last complete one")
+  func lostFiles() {
+    let backups = (Int64(1)...5).map { second in
+      var backup = RetentionCandidate(
+        id: "\(second)", cluster: .init(domain: "", generation: 1), time: Timestamp(seconds: second, fraction: 0))
+      (backup.lacksFiles, backup.lacksData) = (second > 2, second == 5)
+      return backup
+    }
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["1", "3"])
+  }
+
+  @Test("damage is recorded even if the piece cannot be moved")
+  func unmovable() async throws {
+    let piece = try await self.add(second: 1).piece
+    try await self.damage(piece)
+    try await self.store.location.write([], to: StoredBackup.damagedFolder)
+    await #expect(throws: BlocktreeError.self) { try await self.store.checkAndQuarantine() }
+    #expect(try await self.store.notes.all() == [piece.digest])
+  }
+
+  @Test("only a higher number in the marker is a newer format", arguments: ["", "X", "1X", "2"])
+  func marker(number: String) async throws {
+    try await self.store.location.write(Array("blocktree backups \(number)\n".utf8), to: BackupStore.markerFileName)
+    let opened = try? await BackupStore.open(self.store.location)
+    #expect((opened == nil) == (number == "2"))
+  }
+
+  @Test("an intact disk does not end the warning about another one")
+  func turns() {
+    var memory = BackupPlan.LastResults()
+    memory.setHasDamage(true, of: "a")
+    memory.setHasDamage(false, of: "b")
+    #expect(memory.hasDamage)
+    memory.setHasDamage(false, of: "a")
+    #expect(!memory.hasDamage)
+  }
+
+  @Test("a later backup outdates only a trial's report of damaged pieces")
+  func outdatedTrial() {
+    var trial = BackupTrialResult(domain: "", generation: 1, id: "a", time: 5, problem: "a cannot be restored")
+    #expect(trial.problem(afterBackupAt: 4) == trial.problem && trial.problem(afterBackupAt: 6) != trial.problem)
+    trial.problem = "a: an item is damaged; b cannot be restored"
+    #expect(trial.problem(afterBackupAt: 6) == trial.problem)
   }
 
   @Test("skipped backups are reported if they are newer than the used one, and were wanted")

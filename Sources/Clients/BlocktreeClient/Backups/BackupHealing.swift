@@ -6,6 +6,7 @@ internal import Trust
 /// Moves damaged pieces away before a backup, so that it stores them again, and tracks the damage that remains.
 package struct BackupHealing: Sendable {
   private let store: BackupStore
+  private let suspects: [Digest32]
 
   /// Has the name after which the next backup continues to read pieces.
   private static let cursorFileName: String = "last-reread"
@@ -13,14 +14,16 @@ package struct BackupHealing: Sendable {
   private static let foldersPerBackup: Int = 9
   private static let rereadByteCountMax: UInt64 = 1 << 30
 
-  package init(_ store: BackupStore) { self.store = store }
+  /// - Parameter suspects: names of further damaged pieces, from readers that could not write to the store.
+  package init(_ store: BackupStore, suspects: [String] = []) {
+    (self.store, self.suspects) = (store, suspects.compactMap { Digest32(hexadecimal: $0) })
+  }
 
   /// Reads the pieces that readers have found damaged, and the next part of the store. Needs the store's lock.
-  ///
-  /// - Parameter suspects: names of further pieces, from readers that could not write to the store.
-  package func prepare(suspects: [String] = []) async throws {
-    for digest in Set(try await self.store.notes.all() + suspects.compactMap { Digest32(hexadecimal: $0) }) {
-      _ = try await self.store.verifyOrQuarantine(digest)
+  package func prepare() async throws {
+    for digest in Set(try await self.store.notes.all() + self.suspects) {
+      // A missing piece needs a note, too, because the caller forgets its suspects.
+      if try await self.store.verifyOrQuarantine(digest) == nil { await self.store.notes.record(digest) }
     }
     let cursor: Digest32 = try await self.reread(after: try await self.cursor())
     try await self.store.location.write(Array(StoredBackup.hexadecimal(cursor.bytes).utf8), to: Self.cursorFileName)
@@ -92,7 +95,7 @@ package struct BackupHealing: Sendable {
   private func damagedPieces() async throws -> Set<Digest32> {
     let location: any BackupLocation = self.store.location
     var damaged: Set<Digest32> = []
-    for digest in try await self.store.notes.all() {
+    for digest in Set(try await self.store.notes.all() + self.suspects) {
       do {
         let path: String = StoredBackup.relativePath(of: digest)
         let bytes: [UInt8]? = try await location.readWhole(path, limit: BackupPiece.byteCountMax)

@@ -40,7 +40,7 @@ package protocol BackupLocation: Sendable {
   /// Removes a file. Does nothing if the file does not exist.
   func remove(_ file: String) async throws
 
-  /// Moves an unreadable file away: renames it if possible, otherwise removes it.
+  /// Moves a damaged file away: keeps it under the other name if possible, otherwise removes it.
   func setAside(_ file: String, as other: String) async throws
 
   /// Removes the remains of interrupted writes from a folder.

@@ -42,7 +42,8 @@ package struct BackupStore: Sendable {
 
   /// The file that marks a location as a backup store. Its first line names the format.
   static let markerFileName = "blocktree-backups"
-  private static let format = "blocktree backups 1"
+  private static let formatPrefix: String = "blocktree backups "
+  private static let formatNumber: UInt = 1
   private static let suffix = ".backup"
   /// About this many names of pieces are in memory while backups are checked or removed.
   package static let piecesPerPassMax: Int = 1 << 19
@@ -78,7 +79,7 @@ package struct BackupStore: Sendable {
         metadata: ["place": place.storePath])
     }
     let text = """
-      \(Self.format)
+      \(Self.formatPrefix)\(Self.formatNumber)
 
       Each file *\(Self.suffix) here is a backup of a Blocktree domain, or of a directory with processes of its own.
       What they hold is in the folder "\(StoredBackup.piecesFolder)": keep all of it together. To restore one:
@@ -100,7 +101,11 @@ package struct BackupStore: Sendable {
         message: "\(place.storePath) is a file; name the folder of the backups.", metadata: ["place": place.storePath])
     }
     guard let mark = try await place.readWhole(Self.markerFileName, limit: 1 << 16) else { return nil }
-    guard mark.split(separator: UInt8(ascii: "\n")).first.map(Array.init) == Array(Self.format.utf8) else {
+    // Any other text is damage, and harmless: each backup has its own version and checksums.
+    let line: String = String(decoding: mark.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+    if line.hasPrefix(Self.formatPrefix), let number = UInt(line.dropFirst(Self.formatPrefix.count)),
+      number > Self.formatNumber
+    {
       throw BlocktreeError.backupDamaged("\(place.storePath)/\(Self.markerFileName)", .newerFormat, at: 0)
     }
     return BackupStore(place)
@@ -170,7 +175,7 @@ package struct BackupStore: Sendable {
   package func add(
     _ cluster: ClusterClient, suspects: [String] = [], progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> AddedBackup {
-    try await BackupHealing(self).prepare(suspects: suspects)
+    try await BackupHealing(self, suspects: suspects).prepare()
     var sink = BackupSink(self, isRepairing: false, progress: progress)
     var backup = try await cluster.backup(to: sink)
     var writtenByteCount = await sink.newByteCount
@@ -461,13 +466,12 @@ package struct BackupStore: Sendable {
     do {
       guard let bytes = try await self.location.readWhole(file, limit: BackupPiece.byteCountMax) else { return nil }
       if Digest32(sha256: bytes) == digest { return bytes.count }
-      try await self.location.write(bytes, to: StoredBackup.quarantinePath(of: digest))
-      try await self.location.remove(file)
     } catch let error as BlocktreeError where error.isBackupDamage {
-      // The file is too large, or its disk or domain cannot read it. If the whole disk has failed, this fails, too.
-      try await self.location.setAside(file, as: StoredBackup.quarantinePath(of: digest))
+      // The file is too large, or its disk or domain cannot read it.
     }
+    // Record first: the move can fail on a full disk, and does if the whole disk has failed.
     await self.notes.record(digest)
+    try await self.location.setAside(file, as: StoredBackup.quarantinePath(of: digest))
     return nil
   }
 }

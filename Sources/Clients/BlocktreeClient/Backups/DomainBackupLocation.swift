@@ -88,7 +88,19 @@ package struct DomainBackupLocation: BackupLocation {
     _ = try await Self.unlessMissing { try await self.client.remove(self.path(file)) }
   }
 
-  package func setAside(_ file: String, as other: String) async throws { try await self.remove(file) }
+  package func setAside(_ file: String, as other: String) async throws {
+    do {
+      _ = try await self.client.makeDirectory(
+        LocalFile.split(self.path(other)).directory, mode: 0o700, makesParents: true)
+    } catch let error as BlocktreeError where error.reason == .alreadyExists {
+      // An earlier piece was moved there.
+    }
+    do { _ = try await self.client.rename(self.path(file), to: self.path(other)) } catch let error as BlocktreeError
+      where error.isBackupDamage
+    {
+      try await self.remove(file)
+    }
+  }
 
   /// Interrupted transfers leave no files in a domain.
   package func removePartialFiles(in folder: String) {}

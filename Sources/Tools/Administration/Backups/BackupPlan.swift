@@ -33,10 +33,18 @@ package struct BackupPlan: Codable, Hashable, Sendable {
     package var trialProblem: String?
     /// Why the last run failed.
     package var problem: String?
-    /// True if backups have damage that a reader or a backup has found, and that is not repaired yet.
-    package var hasDamage: Bool?
+    /// The identities of the stores with known damage that is not repaired yet. Disks can take turns at one target.
+    package var damagedStores: Set<String>?
+    package var hasDamage: Bool { self.damagedStores != nil }
 
     package init() {}
+
+    /// - Parameter identity: nil if the store has none yet. It can get any later.
+    package mutating func setHasDamage(_ hasDamage: Bool, of identity: String?) {
+      var stores: Set<String> = self.damagedStores ?? []
+      if hasDamage { stores.insert(identity ?? "") } else { stores.subtract([identity ?? "", ""]) }
+      self.damagedStores = stores.isEmpty ? nil : stores
+    }
   }
 
   package init(target: String, since: Int64) {

@@ -94,6 +94,8 @@ package struct RetentionCandidate: Sendable {
   package var coverage: BackupCoverage = BackupCoverage(term: 0, index: 0, mayBeStale: false)
   /// Whether the backup lacks data that no process had any more.
   package var lacksData: Bool = false
+  /// Whether the cluster has lost whole files in a restore. All its later backups say so.
+  package var lacksFiles: Bool = false
   /// Whether the backup needs a piece that is damaged at the target.
   package var isDamaged: Bool = false
 
@@ -138,6 +140,7 @@ extension BackupRetention {
     // Processes of earlier releases do not mark their stale backups.
     if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }
     if let whole = current.last(where: { !$0.lacksData }) { kept.insert(whole.id) }
+    if let whole = current.last(where: { !$0.lacksData && !$0.lacksFiles }) { kept.insert(whole.id) }
     return kept
   }
 }

@@ -38,7 +38,7 @@ extension Diagnosis {
   }
 
   private static func damage(_ plan: BackupPlan) -> Finding? {
-    guard plan.memory.trialProblem != nil || plan.memory.hasDamage == true else { return nil }
+    guard plan.memory.trialProblem != nil || plan.memory.hasDamage else { return nil }
     let problem: String =
       plan.memory.trialProblem.map { "the last trial of the backups at \(plan.target) failed: \($0)" }
       ?? "backups at \(plan.target) are damaged"

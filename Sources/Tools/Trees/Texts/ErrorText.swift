@@ -150,6 +150,8 @@ package enum ErrorText {
     case .drainRefused: Self.drainRefusal(error.metadata["cause"], error.metadata["processes"])
     case .backupDamaged:
       "\(error.metadata["path"] ?? "") is not a complete backup: \(BackupFault.sentence(of: error))"
+        + (error.metadata["path"]?.split(separator: "/").dropLast(2).last == StoredBackup.piecesFolder[...]
+          ? "; 'btnode restore --accept-loss' may recover more" : "")
     default: self.fallback(error)
     }
   }

@@ -167,12 +167,16 @@ struct BackupList: AsyncParsableCommand {
     let (backups, trials, damaged) = try await self.backups()
     let reports = backups.map { id, summary in
       let trial = trials.first { $0.id == id }
+      let newest: Int64? = backups.filter { $0.id != id }.compactMap { $0.summary?.nanoseconds }.max()
+      let isDamaged: Bool = summary == nil || damaged.contains(id)
+      let problem: String? =
+        isDamaged ? trial?.problem : trial?.problem(afterBackupAt: newest.map { Timestamp(nanoseconds: $0).seconds })
       return ListedBackup(
-        id: id, isReadable: summary != nil, isDamaged: summary == nil || damaged.contains(id), domain: summary?.domain,
+        id: id, isReadable: summary != nil, isDamaged: isDamaged, domain: summary?.domain,
         generation: summary?.generation,
         process: summary?.process, time: summary.map { "\(Timestamp(nanoseconds: $0.nanoseconds))" },
         records: summary?.recordCount, bytes: summary?.itemByteCount, mayBeStale: summary?.mayBeStale,
-        restored: trial.map { "\(Timestamp(seconds: $0.time, fraction: 0))" }, problem: trial?.problem,
+        restored: trial.map { "\(Timestamp(seconds: $0.time, fraction: 0))" }, problem: problem,
         damagedFiles: summary.flatMap(DamagedFilesReport.ids))
     }
     if self.options.json { return try JSONOutput.print(reports) }
@@ -195,7 +199,10 @@ struct BackupList: AsyncParsableCommand {
       let backups = try await store.listBackups().map { entry in
         (id: entry.id, summary: (try? entry.backup.get())?.summary)
       }
-      return (backups, try await BackupTrialResult.all(store), try await BackupHealing(store).damagedBackups())
+      // A damaged profile must not hide the backups.
+      let suspects: [String] = (try? await self.target.remembered(self.options).suspects(in: store)) ?? []
+      let damaged: [String] = try await BackupHealing(store, suspects: suspects).damagedBackups()
+      return (backups, try await BackupTrialResult.all(store), damaged)
     }
   }
 
@@ -272,12 +279,13 @@ struct BackupVerify: AsyncParsableCommand {
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
           id, backup, in: temporary, isReadOnly: isReadOnly, progress: note)
+        let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
+        self.target.remembered(self.options).setHasDamage(!result.damage.backups.isEmpty, of: identity)
         return (backup.summary, stale, result)
       }
     }
     progress.finish()
     self.recordTrialInPlans(trialResult)
-    self.target.remembered(self.options).setHasDamage(!damage.backups.isEmpty)
     let report = Report(
       restored: trialResult.id, isWell: trialResult.problem == nil, problem: trialResult.problem,
       damagedBackups: damage.backups,

@@ -30,7 +30,7 @@ struct BackupMetrics {
         BackupPlan.overdueTime($0.trialEvery, last: $0.memory.lastTrial ?? $0.since)
       },
       family("damaged", "1 when the last trial has failed, or damage is known; 'btrpc doctor' says why.") {
-        $0.memory.trialProblem == nil && $0.memory.hasDamage != true ? 0 : 1
+        $0.memory.trialProblem == nil && !$0.memory.hasDamage ? 0 : 1
       },
     ]
   }

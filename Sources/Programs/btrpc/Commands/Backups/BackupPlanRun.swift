@@ -19,6 +19,16 @@ struct BackupTrialResult: Codable, Sendable {
   var problem: String?
 
   private static let fileName = "last-trials.json"
+  fileprivate static let damageSuffix: String = " cannot be restored"
+
+  /// The problem, for a backup without known damage: a backup after the trial may have replaced the damaged pieces.
+  func problem(afterBackupAt time: Int64?) -> String? {
+    // Problems of the restore itself have a colon.
+    guard let problem, problem.hasSuffix(Self.damageSuffix), !problem.contains(":"), let time, time >= self.time else {
+      return self.problem
+    }
+    return "no known damage since a later backup; verify again"
+  }
 
   /// Reads all results. An unreadable file counts as empty, and the next trial replaces it.
   static func all(_ store: BackupStore) async throws -> [BackupTrialResult] {
@@ -69,10 +79,10 @@ extension BackupStore {
   /// - Returns: the ids of the removed backups, or with `dryRun` of those that would be removed.
   func prune(
     _ retention: BackupRetention, of cluster: BackedUpCluster? = nil, sparing newBackupID: String? = nil,
-    dryRun: Bool = false
+    suspects: [String], dryRun: Bool = false
   ) async throws -> (removed: [String], RemovalResult) {
     let now = Timestamp.now
-    let damaged: Set<String> = Set(try await BackupHealing(self).damagedBackups(checksLists: true))
+    let damaged: Set<String> = Set(try await BackupHealing(self, suspects: suspects).damagedBackups(checksLists: true))
     let entries: [BackupEntry] = try await self.listBackups()
     let backups = entries.compactMap { entry -> RetentionCandidate? in
       // Skip unreadable backups: their cluster and time are unknown, so the user must decide.
@@ -82,6 +92,7 @@ extension BackupStore {
         madeAt: summary.nanoseconds, now: now)
       candidate.coverage = BackupCoverage(summary)
       candidate.lacksData = !summary.damagedFiles.isEmpty
+      candidate.lacksFiles = summary.omittedDamagedFileCount > 0
       candidate.isDamaged = damaged.contains(entry.id)
       return candidate
     }
@@ -114,7 +125,7 @@ extension BackupStore {
       }
     }
     if !damage.backups.isEmpty {
-      let lost = "\(Diagnosis.list(damage.backups)) cannot be restored"
+      let lost = "\(Diagnosis.list(damage.backups))\(BackupTrialResult.damageSuffix)"
       problem = problem.map { "\($0); \(lost)" } ?? lost
     }
     let trialResult = BackupTrialResult(
@@ -143,9 +154,13 @@ struct BackupPlanRun: Sendable {
     return try await store.withLock {
       var backups = try await store.backups(of: domain, generation: generation)
       var trialResult = try await BackupTrialResult.read(store, of: domain, generation: generation)
+      let identity: String? = try await BackupStoreIdentity.read(at: store.location)
+      let suspects: [String] = try await self.target.suspects(in: store)
+      let hasDamage: Bool = try await !BackupHealing(store, suspects: suspects).damagedBackups().isEmpty
+      if hasDamage { self.target.setHasDamage(true, of: identity) }
       // The next backup repairs damaged data if the cluster still has it. Since it may not, try this only once a day.
-      let isDamaged = trialResult?.problem != nil && BackupPlan.isDue(.day, last: trialResult?.time, now: self.now)
-      var hasDamage: Bool = self.plan.memory.hasDamage == true
+      let isDamaged =
+        trialResult?.problem == nil ? hasDamage : BackupPlan.isDue(.day, last: trialResult?.time, now: self.now)
       // A possibly stale backup counts only as long as no better one can be made.
       let last = status.hasLeader ? Self.lastCurrent(of: backups) : backups.last?.backup
       if isDamaged || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(last), now: self.now) {
@@ -153,25 +168,26 @@ struct BackupPlanRun: Sendable {
         self.report("made \(made.id): \(Format.size(made.newByteCount))B new")
         if let warning = StaleBackupReport.warning(made.id, made.summary) { self.report("warning: \(warning)") }
         for line in try await DamagedFilesReport.lines(made.summary, client) { self.report(line) }
-        let (removed, removal) = try await store.prune(self.plan.keep, of: owner, sparing: made.id)
+        let (removed, removal) = try await store.prune(self.plan.keep, of: owner, sparing: made.id, suspects: suspects)
         if !removed.isEmpty { self.report("removed \(removed.joined(separator: ", "))") }
         if !removal.obstacles.isEmpty { self.report(BackupText.damagedBackupWarning(removal.obstacles)) }
         backups = try await store.backups(of: domain, generation: generation)
         let damaged: [String] = made.damagedBackups.filter { !removed.contains($0) } + removal.obstacles
-        hasDamage = !damaged.isEmpty
-        if hasDamage, removal.obstacles.isEmpty { self.report(BackupText.unrepairedWarning(damaged)) }
+        self.target.setHasDamage(!damaged.isEmpty, of: identity)
+        if !damaged.isEmpty, removal.obstacles.isEmpty { self.report(BackupText.unrepairedWarning(damaged)) }
       }
       if let (id, backup) = BackupStore.mostRecent(of: backups),
         isDamaged || BackupPlan.isDue(self.plan.trialEvery, last: trialResult?.time, now: self.now)
       {
-        trialResult = try await store.verifyAndTestRestore(id, backup, in: self.plan.temporary).proof
-        if trialResult?.problem == nil { hasDamage = false }
+        let (proof, damage) = try await store.verifyAndTestRestore(id, backup, in: self.plan.temporary)
+        trialResult = proof
+        self.target.setHasDamage(!damage.backups.isEmpty, of: identity)
         self.report(
           trialResult?.problem.map { "damaged: \($0)" }
             ?? "restored \(id) as a trial: \(DamagedFilesReport.trialResult(backup.summary))")
       }
       var memory = BackupPlan.LastResults()
-      (memory.generation, memory.hasDamage) = (generation, hasDamage)
+      memory.generation = generation
       memory.lastBackup = Self.secondsSince1970(Self.lastCurrent(of: backups))
       memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
       (memory.lastTrial, memory.trialProblem) = (trialResult?.time, trialResult?.problem)
@@ -196,7 +212,7 @@ struct BackupPlanRun: Sendable {
     } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
       // This also removes the pieces that the failed attempt has stored, but the next attempt needs that space again.
       // So retry only if a backup was removed.
-      let (removed, _) = try await store.prune(self.plan.keep, of: owner)
+      let (removed, _) = try await store.prune(self.plan.keep, of: owner, suspects: self.target.suspects(in: store))
       guard !removed.isEmpty else { throw error }
       return try await self.target.add(cluster, to: store)
     }

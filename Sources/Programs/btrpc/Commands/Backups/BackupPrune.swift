@@ -37,8 +37,9 @@ struct BackupPrune: AsyncParsableCommand {
   func run() async throws {
     let (retention, dryRun) = (self.retention.retention ?? .standard, self.dryRun)
     let (removed, removal) = try await self.target.withStore(self.options) { store in
-      if dryRun { return try await store.prune(retention, dryRun: true) }
-      return try await store.withLock { try await store.prune(retention) }
+      let suspects: [String] = try await self.target.remembered(self.options).suspects(in: store)
+      if dryRun { return try await store.prune(retention, suspects: suspects, dryRun: true) }
+      return try await store.withLock { try await store.prune(retention, suspects: suspects) }
     }
     try BackupRemovalReport(removed, removal, isDone: !dryRun).print(asJSON: self.options.json)
   }

@@ -241,7 +241,10 @@ struct ScheduledBackupRun: ClientCommand {
       try BackupPlans.change(directory) { plans in
         // Find the plan again, because the user may have changed the plans meanwhile.
         for index in plans.indices where plans[index].hasSameClusterAndTarget(as: plan) {
+          // The run, and readers beside it, have recorded damage already.
+          let damagedStores: Set<String>? = plans[index].memory.damagedStores
           plans[index].memory = seen
+          plans[index].memory.damagedStores = damagedStores
         }
       }
     }

@@ -16,7 +16,8 @@ enum DamagedFilesReport {
 
   /// The end of a sentence about a successful trial.
   static func trialResult(_ backup: BackupSummary) -> String {
-    guard let loss = self.summary(backup) else {
+    let lostFiles: String? = backup.omittedDamagedFileCount > 0 ? "data that an earlier restore has lost" : nil
+    guard let loss = self.summary(backup) ?? lostFiles else {
       return backup.mayBeStale ? "it may lack recent changes" : "nothing is missing"
     }
     let missing = "\(loss) is missing, which no process had any more"

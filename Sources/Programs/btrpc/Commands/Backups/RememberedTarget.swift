@@ -117,19 +117,29 @@ struct RememberedTarget: Sendable {
   var damageObserver: BackupDamageNotes.Observer {
     { piece, identity in
       try? KnownBackupTargets.change(self.profile) { $0.noteDamage(piece, of: identity) }
-      self.setHasDamage(true)
+      self.setHasDamage(true, of: identity)
     }
   }
 
-  /// Tells `btrpc doctor` whether backups at the target are damaged.
-  func setHasDamage(_ hasDamage: Bool) {
+  /// Tells `btrpc doctor` whether backups in one of the target's stores are damaged.
+  func setHasDamage(_ hasDamage: Bool, of identity: String?) {
     func isOutdated(_ plan: BackupPlan) -> Bool {
-      (plan.memory.hasDamage == true) != hasDamage && self.isTarget(of: plan)
+      var memory: BackupPlan.LastResults = plan.memory
+      memory.setHasDamage(hasDamage, of: identity)
+      return memory != plan.memory && self.isTarget(of: plan)
     }
     guard (try? BackupPlans.read(self.profile))?.contains(where: isOutdated) == true else { return }
     try? BackupPlans.change(self.profile) { plans in
-      for index in plans.indices where isOutdated(plans[index]) { plans[index].memory.hasDamage = hasDamage }
+      for index in plans.indices where isOutdated(plans[index]) {
+        plans[index].memory.setHasDamage(hasDamage, of: identity)
+      }
     }
+  }
+
+  /// The damaged pieces that the profile knows. The store has no note of them if it was read-only or full.
+  func suspects(in store: BackupStore) async throws -> [String] {
+    let identity: String? = try await BackupStoreIdentity.read(at: store.location)
+    return try KnownBackupTargets.read(self.profile).suspects(of: identity)
   }
 
   /// Makes a backup that also replaces the damaged pieces that only the profile knows. Needs the store's lock.
@@ -142,7 +152,7 @@ struct RememberedTarget: Sendable {
     if let identity, !suspects.isEmpty {
       try? KnownBackupTargets.change(self.profile) { $0.forget(suspects, of: identity) }
     }
-    self.setHasDamage(!made.damagedBackups.isEmpty)
+    self.setHasDamage(!made.damagedBackups.isEmpty, of: identity)
     return made
   }
 }
