@@ -140,8 +140,9 @@ extension Client {
     // If the cluster that serves the path cannot be asked now, still return the parent's tasks.
     let own: [BackgroundTask]
     do {
-      // Without a route to the serving cluster, the parent would answer again.
-      _ = try await self.core.resolveAndConnectForWriting(path, timeout: second.timeout)
+      // Look up a name inside: for the directory itself, the parent answers in place of an unreachable cluster.
+      let inside: String = (try? TreePath(parsing: path).child("-").description) ?? path
+      _ = try await self.core.resolveAndConnectForWriting(inside, timeout: second.timeout)
       own = try await second.tasksOfAncestorCluster(at: path, levels: 0)
     } catch {
       return (fromParent, error as? BlocktreeError)
