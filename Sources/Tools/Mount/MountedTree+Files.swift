@@ -47,6 +47,12 @@ extension MountedTree {
   }
 
   func open(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEReply {
+    if flags.allowsWriting, let file = self.state.withLock({ $0.nodes.file(node) }),
+      self.lostWrites.with({ $0.removePlaceholder(of: file) })
+    {
+      // The kernel tries again, finds the name free, and creates the file.
+      throw MountErrno(ESTALE)
+    }
     do {
       let opened = try await self.opened(node, flags: flags)
       if flags & O_ACCMODE != O_WRONLY, flags & O_TRUNC == 0 {
@@ -278,12 +284,13 @@ extension MountedTree {
   func flush(_ node: FUSENode, _ handle: FUSEHandle, _ owner: FUSELockOwner) async throws -> FUSEReply {
     let opening = try self.opening(handle)
     let writes = opening.writes
+    let isMove: Bool = opening.writers?.includesMove == true
     var failure: (any Error)?
     // Keep the error, because other programs may share the opening. A program that starts another one closes files on
     // the way, and ignores errors.
     if writes.hasWritesOrFailure {
       // Near a quota, a program that overwrites a file must learn whether the former content is back.
-      let storesLater = self.options.closesBeforeStoring && opening.formerContent == nil
+      let storesLater = self.options.closesBeforeStoring && opening.formerContent == nil && !isMove
       do { try await storesLater ? writes.flushInBackground() : writes.flushReportingFailure(forgets: false) } catch {
         failure = error
       }
@@ -291,6 +298,7 @@ extension MountedTree {
     await self.restoreFormerContent(opening)
     try await self.releaseLocks(LockOwner(node: node, number: owner, isFlock: false))
     if let failure { throw failure }
+    if isMove { try await DeferralBarrier(self)?.requireStored(open: node) }
     return .done
   }
 

@@ -18,30 +18,32 @@ extension MountedTree {
     return self.lostWrites.with { $0.isEmpty } ? nil : CallingProgram(thread: thread)
   }
 
-  /// Looks up a name. The writer of a refused file finds its placeholder.
+  /// Looks up a name. The writer of a refused file finds its placeholder, and so does `rm`.
   func lookUpOrFindPlaceholder(_ place: EntryName, by thread: UInt32) async throws -> FUSEEntry {
     do { return try await self.lookUp(place) } catch  where MountErrno(error).errorNumber == ENOENT {
-      // Opening a placeholder fails with ESTALE. The kernel's second attempt must find the name free, to create it.
       guard let program = try self.programIfWritesWereLost(thread),
-        self.state.withLock({ $0.openRetries.canRetry(thread) }),
         let path = try? self.path(of: place).path,
-        let info = self.lostWrites.with({ $0.placeholder(at: path, for: program) })
+        case let writer = program.command == .remove ? nil : program,
+        let info = self.lostWrites.with({ $0.placeholder(at: path, writtenBy: writer) })
       else { throw error }
       return self.entryForReply(info, at: place, asked: .now)
     }
   }
 
   /// Notes that a program relies on the writes through an opening.
-  ///
-  /// - Parameter write: nil if the program opens the file.
-  func recordWriter(_ thread: UInt32, of handle: FUSEHandle, _ write: FUSEWrite? = nil) {
+  func recordWriter(of handle: FUSEHandle, _ request: FUSERequest) {
     guard self.options.closesBeforeStoring, !Task.isCancelled, let opening = try? self.opening(handle),
       let file = self.state.withLock({ $0.nodes.file(opening.file.node) }),
-      let program = opening.writers?.add(thread: thread)
+      let program = opening.writers?.add(thread: request.callingThreadID)
     else { return }
     self.lostWrites.with { losses in
       losses.recordWriter(program)
-      guard let write, write.flags & O_APPEND == 0 else { return }
+      if case .create(_, _, let flags, _) = request.operation, flags & O_EXCL != 0 {
+        losses.lockFiles.recordCreation(of: file, by: program)
+      }
+      guard case .write(let write) = request.operation else { return }
+      losses.lockFiles.forget(file)
+      guard write.flags & O_APPEND == 0 else { return }
       losses.recordChange(of: Self.range(of: write.bytes, at: write.offset), in: file, by: program)
     }
   }

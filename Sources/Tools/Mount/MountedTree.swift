@@ -191,7 +191,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       }
     }
     switch reply {
-    case .opened(let file), .created(_, let file): self.recordWriter(request.callingThreadID, of: file.handle)
+    case .opened(let file), .created(_, let file): self.recordWriter(of: file.handle, request)
     default: break
     }
     return reply
@@ -257,7 +257,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     if self.options.isReadOnly, request.operation.changesSomething { throw MountErrno(EROFS) }
     try self.refuseSelfReplacement(from: request)
     if case .write(let write) = request.operation, !write.isFromCache {
-      self.recordWriter(request.callingThreadID, of: write.handle, write)
+      self.recordWriter(of: write.handle, request)
     }
     try await SyncBarrier(self)?.wait(before: request)
     try await DeferralBarrier(self)?.wait(before: request)

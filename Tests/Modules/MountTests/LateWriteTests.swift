@@ -45,6 +45,66 @@ struct LateWriteTests {
     }
   }
 
+  @Test("The writer can remove its own lock file, but no other empty file", arguments: MountUser.Mode.allCases)
+  func lockFile(mode: MountUser.Mode) async throws {
+    try await MountUser.run(mode) { user in
+      user.refuse("large")
+      for (name, creator) in [("lock", user), ("filled", user), ("source", user.other(1))] {
+        try await creator.ask(
+          .create(name: Array(name.utf8), mode: 0o100644, flags: O_WRONLY | O_EXCL, clearsSetID: false))
+      }
+      try await user.write("text", to: "filled")
+      try await user.write("large", to: "result")
+      try await user.remove("lock")
+      for name in ["filled", "source"] { await #expect(throws: Self.full) { try await user.remove(name) } }
+    }
+  }
+
+  @Test(
+    "A writer is released after both a report and its child's removal", arguments: [[true, false], [false, true]])
+  func child(stepsAreSyncs: [Bool]) throws {
+    let (shell, child) = (CallingProgram(thread: UInt32(getppid())), CallingProgram(thread: UInt32(getpid())))
+    let (id, path) = (FileID(generation: 1, inode: 1), try TreePath(parsing: "/f"))
+    let stranger = CallingProgram(thread: 1 << 30)
+    var losses = LostWrites()
+    losses.record(Self.full, of: id, at: PathAndFileID(path), leaving: .incomplete(nil), writers: [shell, stranger])
+    for isSync in stepsAreSyncs {
+      #expect(losses.failure(ofDiscarding: nil, by: shell) == Self.full)
+      if isSync {
+        let failure = losses.report(below: PathAndFileID(path), to: child)
+        #expect(failure == Self.full)
+      } else {
+        losses.recordDiscard(of: id, at: path, by: child)
+      }
+    }
+    #expect(losses.failure(ofDiscarding: nil, by: shell) == nil)
+    #expect(losses.failure(ofDiscarding: nil, by: stranger) == Self.full)
+  }
+
+  @Test("Only commands that may remove their source count as moves")
+  func commands() {
+    func command(_ name: String, _ arguments: [String]?) -> KnownCommand? { KnownCommand(name: name) { arguments } }
+    for (name, option) in [("tar", "--remove-files"), ("rsync", "--remove-source-files"), ("zip", "-qm")] {
+      #expect(command(name, ["a", option]) == .move)
+      #expect(command(name, nil) == .move)
+      #expect(command(name, ["-x", "name"]) == nil)
+      #expect(command("bash", [name, option]) == nil)
+    }
+  }
+
+  @Test("The name of a refused file is free when the kernel repeats an opening for writing")
+  func rewriting() async throws {
+    try await MountUser.run(.deferring) { user in
+      user.refuse("large")
+      for (name, text) in [("source", "text"), ("result", "large")] { try await user.write(text, to: name) }
+      await #expect(throws: Self.full) { try await user.sync() }
+      await #expect(throws: MountErrno(ESTALE)) { try await user.write("small", to: "result") }
+      await #expect(throws: MountErrno(ENOENT)) { try await user.find("result") }
+      try await user.write("small", to: "result")
+      try await user.remove("source")
+    }
+  }
+
   @Test("Closed files survive an outage, and a lost answer is no collision")
   func outage() async throws {
     try await MountUser.run(.deferring) { user in

@@ -46,6 +46,14 @@ struct DeferringMountTests {
     trap 'cd /; kill $mount || true' EXIT
     until mountpoint -q $folder; do kill -0 $mount; sleep 0.02; done
     cd $folder
+    echo 1 > note
+    if mv ../text moved; then exit 1; fi
+    rm moved; head -c 400K /dev/urandom > ../noise
+    if tar czf noise.tgz --remove-files -C .. noise; then exit 1; fi
+    test -s ../text; test -s ../noise; rm noise.tgz
+    echo "$(< ../text)" > echoed || true
+    if sync .; then exit 1; fi
+    rm echoed; echo 2 > note
     for argument in . "-f ." "-f a.gz"; do
       if gunzip a.gz; then exit 1; fi
       gunzip --test a.gz; rm -f a

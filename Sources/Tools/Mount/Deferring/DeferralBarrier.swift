@@ -40,6 +40,12 @@ struct DeferralBarrier<Tree: DomainTree> {
     }
   }
 
+  /// Stores an open file, and throws if that has failed.
+  func requireStored(open node: FUSENode) async throws {
+    try await self.store(node)
+    try self.requireNoFailure(ofOpen: node)
+  }
+
   private func file(_ node: FUSENode) -> FileID? { self.mount.state.withLock { $0.nodes.file(node) } }
 
   private func store(_ node: FUSENode) async throws {

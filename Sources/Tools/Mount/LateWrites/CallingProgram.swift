@@ -7,6 +7,11 @@ struct CallingProgram: Hashable, Sendable {
   private let process: UInt32
   /// Distinguishes processes that get the same id.
   private let startTime: UInt64
+  // These two can change while the process runs.
+  private let name: String
+  private let parent: UInt32
+
+  private static let readByteCountMax: Int = 4_096
 
   /// - Parameter thread: must be waiting for an answer. While a thread starts another program, reading its `stat` can
   ///   wait for this mount.
@@ -19,20 +24,36 @@ struct CallingProgram: Hashable, Sendable {
       stat = Stat(of: process)
     }
     (self.process, self.startTime) = (process, stat?.startTime ?? 0)
+    (self.name, self.parent) = (stat?.name ?? "", stat?.parent ?? 0)
   }
+
+  static func == (left: Self, right: Self) -> Bool {
+    left.process == right.process && left.startTime == right.startTime
+  }
+
+  func hash(into hasher: inout Hasher) { hasher.combine(self.process) }
 
   var hasEnded: Bool { self.process != 0 && kill(pid_t(clamping: self.process), 0) != 0 && errno == ESRCH }
 
-  /// Whether a thread runs `sync -f`.
-  static func syncsFilesystem(_ thread: UInt32) -> Bool {
-    Self.read("comm", of: thread).elementsEqual("sync\n".utf8)
-      && Self.read("cmdline", of: thread).split(separator: 0).contains {
-        $0.elementsEqual("-f".utf8) || $0.starts(with: "--f".utf8)
-      }
+  var command: KnownCommand? {
+    KnownCommand(name: self.name) {
+      let bytes: [UInt8] = Self.read("cmdline", of: self.process)
+      guard !bytes.isEmpty, bytes.count < Self.readByteCountMax else { return nil }
+      return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
+    }
   }
+
+  /// The parent, if it has the same name: `tar` opens a compressed archive in a copy of itself.
+  var forkedFrom: CallingProgram? {
+    Self.read("comm", of: self.parent).elementsEqual("\(self.name)\n".utf8) ? CallingProgram(thread: self.parent) : nil
+  }
+
+  func isChild(of other: CallingProgram) -> Bool { self.parent != 0 && self.parent == other.process }
 
   /// See proc_pid_stat(5).
   private struct Stat {
+    let name: String
+    let parent: UInt32?
     let startTime: UInt64?
     let isMainThread: Bool
 
@@ -42,6 +63,8 @@ struct CallingProgram: Hashable, Sendable {
       // These begin with the second field.
       let fields: [ArraySlice<UInt8>] = text[nameEnd...].split(separator: UInt8(ascii: " "))
       guard fields.count > 36 else { return nil }
+      self.name = String(decoding: text[..<nameEnd].drop { $0 != UInt8(ascii: "(") }.dropFirst(), as: UTF8.self)
+      self.parent = UInt32(String(decoding: fields[2], as: UTF8.self))
       self.startTime = UInt64(String(decoding: fields[20], as: UTF8.self))
       // Other threads have no exit signal.
       self.isMainThread = !fields[36].elementsEqual("-1".utf8)
@@ -53,7 +76,9 @@ struct CallingProgram: Hashable, Sendable {
     let file: Int32 = open("/proc/\(thread)/\(name)", O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { return [] }
     defer { close(file) }
-    return [UInt8](unsafeUninitializedCapacity: 4_096) { $1 = max(0, Glibc.read(file, $0.baseAddress, $0.count)) }
+    return [UInt8](unsafeUninitializedCapacity: Self.readByteCountMax) {
+      $1 = max(0, Glibc.read(file, $0.baseAddress, $0.count))
+    }
   }
 }
 

@@ -9,7 +9,7 @@ internal import Trust
 struct LostWrites: Sendable {
   enum Remains: Sendable {
     /// The file has not got its name, which may belong to another client's file. Unless it is stored under another
-    /// name, it has a placeholder: an empty file that only its writers see, so that they can remove it.
+    /// name, it has a placeholder: an empty file that only its writers and `rm` see, so that they can remove it.
     case nameless(placeholder: FileInfo?)
     /// The file lacks at least these bytes; nil if their place is unknown.
     case incomplete(Range<UInt64>?)
@@ -26,6 +26,8 @@ struct LostWrites: Sendable {
     var remains: Remains
     /// These programs must not remove or replace other files.
     var writers: Set<CallingProgram> = []
+    /// The writers whose child has discarded the file, as `rm` does for a shell.
+    var discardingParents: Set<CallingProgram> = []
     /// The programs whose sync has failed because of this loss.
     var informed: Set<CallingProgram> = []
     /// Syncs at and above this depth need not report the loss again; nil if no sync has reported it.
@@ -34,6 +36,11 @@ struct LostWrites: Sendable {
     var isNameless: Bool { if case .nameless = self.remains { true } else { false } }
     var placeholder: FileInfo? { if case .nameless(let info) = self.remains { info } else { nil } }
     var hasRemains: Bool { if case .nothing = self.remains { false } else { true } }
+
+    /// A child's removal alone does not show that the writer knows of the loss.
+    mutating func releaseParentsIfReported() {
+      if self.reportedDepth != nil { self.writers.subtract(self.discardingParents) }
+    }
 
     func isAtOrBelow(_ place: PathAndFileID) -> Bool {
       if let known = place.knownFile, known.name == nil, known.file == self.directory { return true }
@@ -48,6 +55,7 @@ struct LostWrites: Sendable {
   private var writingPrograms: Set<CallingProgram> = []
   /// Stays set, because the program that gets an error may ignore it.
   private(set) var hasEverFailed: Bool = false
+  var lockFiles: LockFiles = LockFiles()
 
   var isEmpty: Bool { self.losses.isEmpty }
 
@@ -57,8 +65,10 @@ struct LostWrites: Sendable {
 
   func placeholder(of file: FileID) -> FileInfo? { self.losses[file]?.placeholder }
 
-  func placeholder(at path: TreePath, for program: CallingProgram) -> FileInfo? {
-    self.losses.values.first { $0.isNameless && $0.writers.contains(program) && $0.path == path }?.placeholder
+  /// - Parameter writer: nil for any program.
+  func placeholder(at path: TreePath, writtenBy writer: CallingProgram?) -> FileInfo? {
+    self.losses.values.first { $0.isNameless && $0.path == path && writer.map($0.writers.contains) != false }?
+      .placeholder
   }
 
   // MARK: Recording
@@ -88,6 +98,13 @@ struct LostWrites: Sendable {
     self.losses[key] = loss
   }
 
+  /// Returns whether the file had a placeholder.
+  mutating func removePlaceholder(of file: FileID) -> Bool {
+    guard self.placeholder(of: file) != nil else { return false }
+    self.losses[file]?.remains = .nameless(placeholder: nil)
+    return true
+  }
+
   /// Notes that a program has removed, emptied or replaced a file. If the program has written the file itself, it no
   /// longer relies on the lost content.
   mutating func recordDiscard(of file: FileID?, at path: TreePath, by program: CallingProgram) {
@@ -95,6 +112,8 @@ struct LostWrites: Sendable {
     where key == file || loss.path == path && (loss.isNameless || !loss.hasRemains) {
       loss.remains = .nothing
       if loss.writers.remove(program) != nil { loss.reportedDepth = .max }
+      loss.discardingParents.formUnion(loss.writers.filter(program.isChild))
+      loss.releaseParentsIfReported()
       self.losses[key] = loss.writers.isEmpty && loss.reportedDepth != nil ? nil : loss
     }
   }
@@ -161,6 +180,7 @@ struct LostWrites: Sendable {
       loss.informed.add(program)
       // After the first report, each further depth gets one.
       if isWriter || countsForAll || loss.reportedDepth != nil { loss.reportedDepth = isWriter ? .max : depth }
+      loss.releaseParentsIfReported()
       (failure, self.losses[key]) = (loss.failure, loss)
     }
     return failure

@@ -72,7 +72,9 @@ struct RemovalBarrier<Tree: DomainTree> {
 
   private func remove(_ name: NodeTable.EntryName, _ perform: () async throws -> FUSEReply) async throws -> FUSEReply {
     let target: Target = try self.target(name)
-    try await self.wait(toDiscard: target.file)
+    do { try await self.wait(toDiscard: target.file) } catch let refusal as MountErrno {
+      guard try await self.isOwnLockFile(target) else { throw refusal }
+    }
     return try await self.discarding(target) {
       if let file = target.file,
         self.mount.lostWrites.with({ $0.failure(ofNameless: file, at: target.place.path) }) != nil
@@ -91,13 +93,26 @@ struct RemovalBarrier<Tree: DomainTree> {
     }
   }
 
+  private func isOwnLockFile(_ target: Target) async throws -> Bool {
+    guard let node = target.node, let file = target.file,
+      let program = try self.mount.programIfWritesWereLost(self.thread),
+      self.mount.lostWrites.with({ $0.lockFiles.creator(of: file) }) == program
+    else { return false }
+    // Another client may have written to it.
+    return try await self.mount.describe(node).size == 0
+  }
+
   private func truncate(_ node: FUSENode, to size: UInt64, _ perform: () async throws -> FUSEReply) async throws
     -> FUSEReply
   {
     let target: Target = try self.target(node)
     await self.mount.waitForWrites(node)
     let present: UInt64 = self.mount.state.withLock { $0.files.latestInfo(node)?.size } ?? .max
-    if size < present { try await self.wait(toDiscard: target.file) }
+    if size < present {
+      do { try await self.wait(toDiscard: target.file) } catch let refusal as MountErrno {
+        guard CallingProgram(thread: self.thread).command == .vim else { throw refusal }
+      }
+    }
     if size == 0 { return try await self.discarding(target, perform) }
     let program: CallingProgram? = try self.mount.programIfWritesWereLost(self.thread)
     let reply: FUSEReply = try await perform()

@@ -22,9 +22,10 @@ struct SyncBarrier<Tree: DomainTree> {
     case .fsync(let handle, _): try await self.syncFile(node, handle, by: thread)
     case .fsyncdir: try await self.syncDirectory(node, by: thread)
     // Linux does not pass `syncfs` on, but `sync -f` opens its argument first.
-    case .opendir(let flags) where flags & O_DIRECTORY == 0 && CallingProgram.syncsFilesystem(thread):
+    case .opendir(let flags)
+    where flags & O_DIRECTORY == 0 && CallingProgram(thread: thread).command == .syncFilesystem:
       try await self.syncDirectory(.root, by: thread)
-    case .open(let flags, _) where flags & O_NONBLOCK != 0 && CallingProgram.syncsFilesystem(thread):
+    case .open(let flags, _) where flags & O_NONBLOCK != 0 && CallingProgram(thread: thread).command == .syncFilesystem:
       // After an error, `sync` opens a file again for writing, which must fail, too.
       try await self.syncDirectory(.root, by: thread, countsAsReport: flags & O_ACCMODE != O_RDONLY)
     default: break
