@@ -348,8 +348,9 @@ def hold(lock, is_held):
 
 def main():
     with blocktree.connect(sys.argv[1]) as domain:
-        domain.write("/exiting", b"text")
-        with domain.open("/exiting") as file:
+        domain.write("/exiting", bytes(1 << 20))
+        # Only a download of several messages has a call under way.
+        with domain._download("/exiting") as file:
             cycle = [file.raw._call._call]
     cycle.append(cycle)
     is_held = threading.Event()
