@@ -53,6 +53,12 @@ struct DelegatedOperatingTests {
       }
       try await cluster.withClient { _ = try await $0.write([4], to: "/site/d/too-late") }
       for member in site { await cluster.kill(member) }
+      try await cluster.withClient { client in
+        var impatient = client
+        impatient.timeout = .seconds(2)
+        // The parent cluster must not answer for the lost one.
+        await #expect(throws: BlocktreeError.self) { try await impatient.tasks(at: "/site") }
+      }
       try await cluster.restore(backup, at: fresh, serving: "/site", rootKey: key)
       try await cluster.withClient { client in
         #expect(try await client.readAll("/site/d/file").bytes == [1])

@@ -118,11 +118,13 @@ extension Client {
 
   /// The background tasks for files and directories at or below a path: running tasks, oldest first, and recently
   /// finished ones. The client asks the processes that serve the path and those that serve the parent directory. Tasks
-  /// of clusters further down are not included.
+  /// of clusters further down are not included. The call fails if one of the two clusters cannot be reached.
   ///
   /// Only for the owner of the path and the owner of the root directory.
   public func tasks(at path: String = "/") async throws -> [BackgroundTask] {
-    try await self.tasksAndGap(at: path).tasks
+    let (tasks, gap): ([BackgroundTask], BlocktreeError?) = try await self.tasksAndGap(at: path)
+    if let gap, gap.isTransient || gap.code == .deadlineExceeded { throw gap }
+    return tasks
   }
 
   /// The result of ``tasks(at:)``, and the error of a cluster whose tasks are missing in it.
@@ -140,15 +142,20 @@ extension Client {
     // If the cluster that serves the path cannot be asked now, still return the parent's tasks.
     let own: [BackgroundTask]
     do {
-      // Look up a name inside: for the directory itself, the parent answers in place of an unreachable cluster.
-      let inside: String = (try? TreePath(parsing: path).child("-").description) ?? path
-      _ = try await self.core.resolveAndConnectForWriting(inside, timeout: second.timeout)
+      try await second.requireReachableCluster(serving: path)
       own = try await second.tasksOfAncestorCluster(at: path, levels: 0)
     } catch {
       return (fromParent, error as? BlocktreeError)
     }
     let known = Set(fromParent.map(\.id))
     return (fromParent + own.filter { !known.contains($0.id) }, nil)
+  }
+
+  /// Throws if the cluster that serves a directory does not answer. Calls about the directory itself do not show that,
+  /// because the parent cluster answers them instead.
+  package func requireReachableCluster(serving path: String) async throws {
+    guard let inside = try? TreePath(parsing: self.treePath(path)).child("-") else { return }
+    _ = try await self.core.resolveAndConnectForWriting(inside.description, timeout: self.timeout)
   }
 
   /// The current state of a task; nil if the processes that started it no longer remember it.

@@ -200,6 +200,8 @@ package struct DomainExamination: Sendable {
     var processes: [QueryTarget] = []
     /// The DNS problem that prevents a connection, if any.
     var dnsProblem: String?
+    /// Whether a part could not be read, although it is not closed to the caller.
+    var hasGap: Bool = false
   }
 
   /// Searches directories in breadth-first order, and finds the processes of each that may have some.
@@ -210,10 +212,11 @@ package struct DomainExamination: Sendable {
       await self.searchDirectory(into: $0, isFirst: $0 == self.start)
     } continues: { looked in
       all.processes += looked.processes
+      all.hasGap = all.hasGap || looked.hasGap
       all.dnsProblem = all.dnsProblem ?? looked.dnsProblem
       return all.processes.count < Self.processCountMax && ContinuousClock.now < end
     }
-    return (all.processes, walk?.isComplete ?? false, all.dnsProblem)
+    return (all.processes, walk?.isComplete == true && !all.hasGap, all.dnsProblem)
   }
 
   private func searchDirectory(into directory: RemotePath, isFirst: Bool) async -> (DirectorySearchResult, [RemotePath])
@@ -229,12 +232,17 @@ package struct DomainExamination: Sendable {
         }
       }
     } catch {
+      looked.hasGap = LookupFailure(error) == .unknown
       let error = error as? BlocktreeError
       if error?.metadata["dns"] != nil { looked.dnsProblem = error?.message }
       // If the directory's own processes do not answer, those of its parent cluster know them.
       if error?.code == .unavailable || error?.code == .deadlineExceeded { mayHaveProcesses = true }
     }
-    if mayHaveProcesses { looked.processes = (try? await self.findProcesses(in: directory)) ?? [] }
+    do {
+      if mayHaveProcesses { looked.processes = try await self.findProcesses(in: directory) }
+    } catch {
+      if LookupFailure(error) == .unknown { looked.hasGap = true }
+    }
     return (looked, below)
   }
 

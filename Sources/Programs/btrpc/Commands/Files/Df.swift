@@ -48,7 +48,10 @@ struct Df: ClientCommand {
     var rooms: [DiskUsage] = []
     var limits: [SpaceLimit] = []
     try await self.forEach(paths) { path in
-      let status = try await withErrorPath(path.text) { try await client.statFilesystem(path.text) }
+      let status: FilesystemStatus = try await withErrorPath(path.text) {
+        if path.parent != nil { try await client.requireReachableCluster(serving: path.text) }
+        return try await client.statFilesystem(path.text)
+      }
       rooms.append(
         DiskUsage(
           path: path.text, generation: status.generation, totalBytes: status.totalByteCount,
