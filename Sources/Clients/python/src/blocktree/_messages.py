@@ -114,6 +114,12 @@ class Services:
 
     def find(self, directory: str) -> list[Process]:
         """The processes in a directory, in no particular order, with all of their addresses."""
+        processes: list[discovery.FoundProcess] = self.contained(directory)
+        random.shuffle(processes)
+        return [place for process in processes for place in self._places(process.path, process.addresses)]
+
+    def contained(self, directory: str) -> list[discovery.FoundProcess]:
+        """The processes in a directory, including those without an address."""
         request = discovery.FindRequest(scope=directory, kind=discovery.FIND_KIND_CONTAINED)
 
         def send(connection: Connection, _: str, __: OperationId | None, left: float) -> discovery.FoundProcesses:
@@ -122,9 +128,7 @@ class Services:
                 raise Redirected(Redirect.from_message(answer.redirect))
             return answer.found
 
-        processes = list(self._router.call(directory, send, self._timeout).processes)
-        random.shuffle(processes)
-        return [place for process in processes for place in self._places(process.path, process.addresses)]
+        return list(self._router.call(directory, send, self._timeout).processes)
 
     def _places(self, path: str, addresses: Iterable[str]) -> list[Process]:
         """A process at each of its addresses.

@@ -13,6 +13,7 @@ from typing import Any
 
 from ._domain import Domain
 from ._errors import Error
+from ._key_holders import require_no_more_readers
 from ._moved_copy import MovedCopy
 from ._pairs import Pair
 from ._paths import parent
@@ -98,6 +99,7 @@ class Move:
     def _copy(self, source: Entry, target: str) -> None:
         if not self._domain.exists(parent(target)):
             self._domain.make_directory(parent(target), parents=True)
+        require_no_more_readers(self._domain, parent(source.path), parent(target))
         copy: MovedCopy = MovedCopy(self._domain, [source, *self._search.below(source, math.inf)], parent(target))
         try:
             copy.store()

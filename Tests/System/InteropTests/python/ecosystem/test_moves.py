@@ -114,3 +114,19 @@ def test_a_refused_copy_leaves_no_trace(bt, folder, places, meanwhile):
     with pytest.raises(blocktree.NotEmpty):
         bt.mv(f"{folder}/d/sub", f"{folder}/e")
     assert bt.find(folder) == [f"{folder}/{name}" for name in NAMES]
+
+
+def test_a_copy_is_refused_if_another_person_has_the_key_of_its_target(bt, folder, places, meanwhile, monkeypatch):
+    original = bt.domain.stat
+
+    def stat(path, **options):
+        info = original(path, **options)
+        if path == f"{folder}/e":
+            info.readcaps.append("/stranger")
+        return info
+
+    monkeypatch.setattr(bt.domain, "stat", stat)
+    with pytest.raises(blocktree.Error, match="/stranger"):
+        bt.mv(f"{folder}/d/a", f"{folder}/e/sub/a")
+    bt.mv(f"{folder}/e/sub/c", f"{folder}/e/c")
+    assert places() == {"e/sub/c": "e/c"}
