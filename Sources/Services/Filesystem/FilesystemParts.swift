@@ -11,7 +11,12 @@ package struct FilesystemParts: Sendable {
   let state: FeatureState
 
   package var trashKeeper: TrashKeeper { TrashKeeper(filesystem: self.core, state: self.state.trash) }
-  var trash: Trash { Trash(filesystem: self.core, keeper: self.trashKeeper, recentRenames: self.state.recentRenames) }
+  var trashLedger: TrashLedger { self.trashKeeper.ledger }
+  var trash: Trash {
+    Trash(
+      filesystem: self.core, ledger: self.trashLedger, recentRenames: self.state.recentRenames,
+      copyType: UploadedCopy.self)
+  }
   var versions: Versions { Versions(filesystem: self.core, trash: self.trash, keys: self.keys) }
   package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks) }
   var keys: KeyRotation { KeyRotation(core: self.core, tasks: self.tasks) }
@@ -19,7 +24,7 @@ package struct FilesystemParts: Sendable {
   package var shares: Shares { Shares(core: self.core) }
   package var credentials: CredentialFiles { CredentialFiles(core: self.core, keys: self.keys) }
   package var drains: Drains {
-    Drains(core: self.core, tasks: self.tasks, trashKeeper: self.trashKeeper, queue: self.state.drains)
+    Drains(core: self.core, tasks: self.tasks, trashLedger: self.trashLedger, queue: self.state.drains)
   }
   package var taskRunner: TaskRunner {
     TaskRunner(core: self.core, tasks: self.tasks, keys: self.keys, drains: self.drains)
@@ -36,7 +41,7 @@ package struct FilesystemParts: Sendable {
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
   package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, versions: self.versions) }
   package var attributes: AttributeOperations {
-    AttributeOperations(core: self.core, handles: self.handles, trashKeeper: self.trashKeeper)
+    AttributeOperations(core: self.core, handles: self.handles, trashLedger: self.trashLedger)
   }
   package var listings: Listings { Listings(core: self.core, trash: self.trash, leases: self.leases) }
   package var creations: Creations { Creations(core: self.core) }
@@ -120,7 +125,7 @@ final class FeatureState: FilesystemHooks {
   }
 
   func reclaimableByteCount(in core: Filesystem) -> UInt64 {
-    FilesystemParts(core: core, state: self).trashKeeper.usage.byteCount
+    FilesystemParts(core: core, state: self).trashLedger.usage.byteCount
   }
 
   func didCommit(_ commit: Commit, sectorSize: Int, in core: Filesystem) {

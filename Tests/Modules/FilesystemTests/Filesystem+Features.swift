@@ -18,6 +18,7 @@ extension Filesystem {
   var watches: WatchTable { self.parts.watches.table }
   var drains: SequentialDrains { self.parts.drains.queue }
   var trashKeeper: TrashKeeper { self.parts.trashKeeper }
+  var trashLedger: TrashLedger { self.parts.trashLedger }
   var trash: Trash { self.parts.trash }
 
   func beginTask(
@@ -283,7 +284,7 @@ extension Filesystem {
   func performRename(
     _ rename: Rename, _ displacement: Displacement, _ edit: inout Edit
   ) async throws(FilesystemError) -> FileID {
-    try await self.parts.renames.performRename(rename, displacement, &edit)
+    try await self.parts.renames.performRename(rename, displacement, ConsentScan(), &edit)
   }
 }
 

@@ -787,7 +787,7 @@ struct KeyMeetingTests {
       try await filesystem.move("/b/in/moved", to: "/c/moved")
       let tree = try #require(try await filesystem.directory(at: filesystem.id("/b/tree")))
       var edit = Edit(filesystem, caller: InProcessDomain.owner)
-      #expect(try await edit.removeNames(filesystem.newestEntries(in: tree) ?? [], from: tree))
+      #expect(try await EntryRemoval.removeNames(filesystem.newestEntries(in: tree) ?? [], from: tree, &edit))
       let task = try await filesystem.revokeKey("/b")
       for name in ["/b/in/late", "/b/late"] { try await filesystem.remove(name) }
       #expect(try await filesystem.run(task) == "")

@@ -92,7 +92,7 @@ struct LargeDirectoryTests {
       let state = try #require(place.found?.state)
       let entries = try #require(await filesystem.newestEntries(in: state)).sorted { $0.name < $1.name }
       var edit = Edit(filesystem, caller: InProcessDomain.owner)
-      #expect(try await edit.removeNames(Array(entries.prefix(64)), from: state))
+      #expect(try await EntryRemoval.removeNames(Array(entries.prefix(64)), from: state, &edit))
       #expect(try await Self.format(of: "/d", filesystem) == DirectoryTree.format)
       // Another service reads it without any cache.
       let other = try await domain.filesystem(group)

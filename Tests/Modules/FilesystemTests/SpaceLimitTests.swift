@@ -216,7 +216,7 @@ struct SpaceLimitTests {
       let now = ContinuousClock.now
       try await domain.withGroup(uptime: { now }) { group in
         let filesystem = try await domain.filesystem(group)
-        try #require(filesystem.trashKeeper.record != nil)
+        try #require(filesystem.trashLedger.record != nil)
         try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(4)) }
         let entries = try await filesystem.list(
           path("/home"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
@@ -362,5 +362,5 @@ extension SectorCluster {
 
 extension Filesystem {
   /// A node does this when it sets the time for which removed files are kept.
-  fileprivate func registerTrashIgnoringErrors() async { try? await self.trashKeeper.register() }
+  fileprivate func registerTrashIgnoringErrors() async { try? await self.trashLedger.register() }
 }

@@ -463,7 +463,7 @@ struct TrashTests {
         of: path("/\(name)/two"), for: InProcessDomain.owner, follow: false)
       let (parent, directory) = try #require(filesystem.trash.directories(onWayTo: place).first)
       var late = Edit(filesystem, caller: InProcessDomain.owner)
-      try await late.requireNotCondemned(directory, in: parent)
+      try await TrashEntries.requireNotCondemned(directory, in: parent, &late)
       try await late.advanceVersion(try #require(place.found).state.fileID)
       try await filesystem.condemn(item)
       let records = try await filesystem.commit(&late)
@@ -523,7 +523,7 @@ extension Filesystem {
     try await edit.openDirectory(self.homeDirectory)
     let name = try #require(item.nameInDirectory.encodedName)
     let entry = try #require(try await edit.entry(name, in: self.homeDirectory))
-    try await edit.renameIntoTrash(entry, in: self.homeDirectory, as: item.nameInDirectory.condemned)
+    try await TrashEntries.renameIntoTrash(entry, in: self.homeDirectory, as: item.nameInDirectory.condemned, &edit)
     _ = try #require(try await self.commit(&edit))
   }
 

@@ -71,7 +71,7 @@ struct TwoServicesTests {
       let (directory, file) = (try #require(place.parentWithinHome), try #require(place.found?.state.fileID))
       var edit = Edit(one, caller: ann.caller)
       try await edit.openDirectory(directory)
-      try await edit.checkSticky(file, in: directory, .open)
+      try await EntryRemoval.checkSticky(file, in: directory, .open, &edit)
       var give = AttributeChange()
       give.owner = path("/owner")
       _ = try await other.setAttributes(path("/tmp/f"), follow: true, give, other.asOwner)

@@ -411,7 +411,7 @@ struct DrainPass: Sendable {
     edit.put(draft)
     let entry = item.entry(of: file)
     // Register the trash first, so that the leader will delete expired items.
-    if entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
+    if entry.name.isInTrash { try await self.staging.drains.trashLedger.register() }
     try await edit.insertUnchecked(entry, in: target)
     self.note(file, of: item)
     let size = item.record.content.part.size
@@ -484,7 +484,7 @@ struct DrainPass: Sendable {
         self.changeCount += 1
       }
     } else {
-      if entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
+      if entry.name.isInTrash { try await self.staging.drains.trashLedger.register() }
       try await edit.addInodeLink(copy, in: target.fileID)
       try await edit.insertUnchecked(entry, in: target)
     }
@@ -567,7 +567,7 @@ struct DrainPass: Sendable {
       self.sourcesByCopy[copy] = nil
       return false
     }
-    if item.entry.name.isInTrash { try await self.staging.drains.trashKeeper.register() }
+    if item.entry.name.isInTrash { try await self.staging.drains.trashLedger.register() }
     var edit = try await self.begin(target)
     try await edit.openDirectory(from)
     for entry in try await edit.entries(of: copy, in: from) { try await edit.removeEntry(entry.name, in: from) }
@@ -656,14 +656,5 @@ struct DrainPass: Sendable {
       if attributes.readcaps.count < present.count { self.copiesMissingReadcaps.insert(copy) }
     }
     return attributes
-  }
-}
-
-extension Edit.RecordDraft {
-  /// Sets the content, with the version that the commit creates.
-  fileprivate mutating func setContent(_ content: ContentPart) {
-    var content = content
-    content.version = self.version
-    self.content = content
   }
 }

@@ -191,6 +191,6 @@ struct DrainStaging: Sendable {
     try self.drains.queue.notifyWillCommit()
     var edit = Edit(self.filesystem, caller: self.caller)
     if let staging { try await DrainStaging.requireNoLiveCopies(staging, in: &edit) }
-    return try await edit.removeNames(entries, from: directory, areCopies: true)
+    return try await EntryRemoval.removeNames(entries, from: directory, areCopies: true, &edit)
   }
 }

@@ -20,7 +20,7 @@ package import Trust
 package struct Drains: Sendable {
   let core: Filesystem
   let tasks: TaskQueue
-  let trashKeeper: TrashKeeper
+  let trashLedger: TrashLedger
   let queue: SequentialDrains
 
   private var own: CallerIdentity { .principal(self.core.identity.path) }
@@ -404,16 +404,16 @@ package struct Drains: Sendable {
         var edit = Edit(self.core, caller: self.own)
         try await edit.openDirectory(directory)
         try await edit.openDirectory(staging)
-        let names = try await edit.names(of: generation, in: directory)
+        let names = try await DrainSwitch.names(of: generation, in: directory, edit)
         var (count, byteCount) = (0, 0)
         let countMax = Self.switchOverNameCountMax(sectorSize: self.core.sectors.sectorSize)
         for name in names.prefix(countMax) where byteCount < Self.drainSwitchOverByteThreshold {
-          byteCount += try await edit.switchEntryToCopy(name, in: directory, from: staging)
+          byteCount += try await DrainSwitch.switchEntryToCopy(name, in: directory, from: staging, &edit)
           count += 1
         }
         let isLast = count == names.count
         try await DrainStaging.markCopiesLive(staging, in: &edit)
-        if isLast { try await edit.endDelegation(directory.fileID, from: generation) }
+        if isLast { try await DrainSwitch.endDelegation(directory.fileID, from: generation, &edit) }
         return try await self.core.commit(&edit) == nil ? nil : isLast
       }
     }
@@ -461,45 +461,5 @@ package struct Drains: Sendable {
 
   private func drainTask(_ file: FileID) -> TaskProgress? {
     self.tasks.table.unfinishedTasks.first { $0.record.kind == .drain && $0.record.file == file }
-  }
-}
-
-extension Edit {
-  /// The names in a directory that led to inodes of a generation when this edit opened it, sorted.
-  fileprivate func names(
-    of generation: Generation, in directory: InodeState
-  ) async throws(FilesystemError) -> [PathComponent] {
-    guard let open = self.directories[directory.fileID] else { return [] }
-    let entries = try await self.filesystem.entries(in: open.state, open.known) { $0.fileID.generation == generation }
-    return entries.map(\.name).sorted()
-  }
-
-  /// Changes an entry to lead to the copy.
-  ///
-  /// - Returns: the size of the copy's record in bytes.
-  fileprivate mutating func switchEntryToCopy(
-    _ name: PathComponent, in directory: InodeState, from staging: InodeState
-  ) async throws(FilesystemError) -> Int {
-    guard let old = try await self.entry(name, in: directory) else { return 0 }
-    guard var new = try await self.entry(name, in: staging), new.type == old.type else {
-      throw .dataLoss(old.fileID, .missing)
-    }
-    // The key may have been compromised after it was copied.
-    if old.isMarkedCompromised || old.nextKey.map({ $0 != new.key }) ?? false { new.isMarkedCompromised = true }
-    try await self.update(new, in: directory)
-    try await self.removeEntry(name, in: staging)
-    try await self.changeParent(new.fileID, from: staging.fileID, to: directory.fileID)
-    return (try? await self.originalRecord(new.fileID)?.serialized().count) ?? 0
-  }
-
-  /// Ends the delegation of a directory.
-  fileprivate mutating func endDelegation(_ directory: FileID, from generation: Generation)
-    async throws(FilesystemError)
-  {
-    var draft = try await self.draft(directory)
-    guard var attributes = draft.currentAttributes, attributes.servedByGeneration == generation else { return }
-    attributes.servedByGeneration = nil
-    draft.change(attributes, at: self.time, actingFor: nil)
-    self.put(draft)
   }
 }

@@ -9,7 +9,7 @@ package import Trust
 package struct AttributeOperations: Sendable {
   let core: Filesystem
   let handles: FileHandles
-  let trashKeeper: TrashKeeper
+  let trashLedger: TrashLedger
 
   /// Sets attributes of a file.
   ///
@@ -86,39 +86,12 @@ package struct AttributeOperations: Sendable {
     } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }
-    let trash = self.trashKeeper.usage
+    let trash = self.trashLedger.usage
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
       usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(self.core.sectors.sectorSize),
       sectorSize: self.core.sectors.sectorSize, generation: self.core.sectors.generation, trashBytes: trash.byteCount,
       trashItems: trash.itemCount, limits: limits)
-  }
-}
-
-extension Edit {
-  /// Sets attributes of a record.
-  ///
-  /// - Parameter sealed: the new extended attributes, sealed; nil to keep the present ones.
-  mutating func setAttributes(
-    of record: InodeRecord, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
-  ) {
-    var draft = RecordDraft(record)
-    self.setAttributes(of: &draft, change, extendedAttributes: sealed)
-    self.put(draft)
-  }
-
-  /// Adds changed attributes to a draft. Set its content first, because a modification time that the caller sets is
-  /// valid only for the present version of the content.
-  func setAttributes(
-    of draft: inout RecordDraft, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
-  ) {
-    guard var attributes = draft.currentAttributes, let content = draft.currentContent else { return }
-    attributes.version = draft.version
-    attributes.changed = self.time
-    attributes.actingFor = self.actingFor
-    change.apply(to: &attributes, ofContentAt: content.version)
-    if let sealed { attributes.extendedAttributes = sealed }
-    draft.attributes = attributes
   }
 }
 

@@ -8,12 +8,6 @@ internal import Trust
 
 // Conversions between schema messages and the filesystem's types.
 
-extension TreePath {
-  init(request text: String) throws(FilesystemError) {
-    do { try self.init(parsing: text) } catch { throw .invalidPath(error) }
-  }
-}
-
 extension Mode {
   /// Reads the mode bits of a request. 0 means the default.
   ///
@@ -70,13 +64,6 @@ extension UnixAttributes {
   static func made(by message: Blocktree_V1_UnixAttributes?) throws(FilesystemError) -> UnixAttributes? {
     guard let message else { return nil }
     do { return try UnixAttributes(message) } catch { throw .invalid(field: "unix") }
-  }
-}
-
-extension Blocktree_V1_FileTime {
-  /// The time in a request, in nanoseconds since 1970 UTC.
-  func validatedNanoseconds(_ field: String) throws(FilesystemError) -> Int128 {
-    do { return try self.time() } catch { throw .invalid(field: field) }
   }
 }
 

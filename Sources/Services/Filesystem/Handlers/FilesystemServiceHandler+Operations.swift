@@ -244,7 +244,7 @@ extension FilesystemServiceHandler {
     let info = try await self.parts.attributes.setAttributes(
       FileReference(request), follow: request.follow, change, asked)
     // Other members may now put files into the trash, so the cluster must know that a trash exists.
-    if change.trash?.keptSeconds ?? 0 > 0 { try? await self.parts.trashKeeper.register() }
+    if change.trash?.keptSeconds ?? 0 > 0 { try? await self.parts.trashLedger.register() }
     return info
   }
 

@@ -99,7 +99,7 @@ struct DeviceCredentials: Sendable {
       guard let entry = try await edit.entry(orphan.name, in: directory),
         Self.credential(in: try await edit.originalRecord(entry.fileID)) == orphan.file
       else { throw .keyOutdated(directory.fileID) }
-      try await edit.deleteEntries([entry], from: directory)
+      try await EntryRemoval.deleteEntries([entry], from: directory, &edit)
       return nil
     }
     // A failure must not cancel the task for the orphan's keys: a concurrent removal may share that task, and succeed.

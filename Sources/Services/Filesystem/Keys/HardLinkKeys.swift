@@ -28,7 +28,7 @@ struct HardLinkKeys: Sendable {
 
   /// Returns whether the caller must look the file up again, because its key may have changed.
   func rotateCompromisedKeys(of links: LinksPart) async throws(FilesystemError) -> Bool {
-    guard links.parents.count > 1, (2...Edit.parentsMaxForKeyRotation).contains(Set(links.parents).count)
+    guard links.parents.count > 1, (2...KeyEpochs.parentsMaxForKeyRotation).contains(Set(links.parents).count)
     else { return false }
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> Bool? in
       // These rounds are no retries, because each one replaces a key.

@@ -74,7 +74,7 @@ extension KeyRotation {
         else { continue }
         let before = edit
         do throws(FilesystemError) {
-          try await edit.rotateKey(of: entry, in: directory, mayKeepData: true, keeping: { _ in true })
+          try await KeyEpochs.rotateKey(of: entry, in: directory, mayKeepData: true, keeping: { _ in true }, &edit)
         } catch {
           // An error of one entry must not prevent the others from getting new keys.
           if error.isConflict || isOnlyOne { throw error }
@@ -115,8 +115,9 @@ extension KeyRotation {
       try await self.core.verify(record)
       var edit = Edit(self.core, caller: .principal(self.core.identity.path))
       let keysOnly: Bool = mayKeepData && record.links.part.parents.count == 1
-      try await edit.beginEpoch(of: file, from: present, to: next, keysOnly: keysOnly, keeping: { _ in true })
-      try await edit.updateKeyInEntries(file, key: next, in: nil)
+      try await KeyEpochs.beginEpoch(
+        of: file, from: present, to: next, keysOnly: keysOnly, keeping: { _ in true }, &edit)
+      try await KeyEpochs.updateKeyInEntries(file, key: next, in: nil, &edit)
       return try await self.core.commit(&edit) == nil ? nil : true
     }
     guard isPresent else { return }

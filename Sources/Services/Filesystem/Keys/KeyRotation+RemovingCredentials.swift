@@ -84,7 +84,7 @@ extension KeyRotation {
     ) { edit, record throws(FilesystemError) in
       guard let successor, let key = located.state.key else { return }
       let readcap = try self.core.makeReadcap(key, of: record.fileID, to: successor, at: holder.principal)
-      try await edit.replaceMatchingReadcaps(of: record.fileID, where: holder.has, by: readcap)
+      try await ReadcapChanges.replaceMatchingReadcaps(of: record.fileID, where: holder.has, by: readcap, &edit)
     }
   }
 

@@ -115,12 +115,12 @@ struct KeyRotation: Sendable {
       guard let record = try await edit.originalRecord(file) else { throw .contended }
       try await changing(&edit, record)
       if entry.key != nil, entryKey == .replaceExisting {
-        try await edit.rotateKey(of: entry, in: directory, mayKeepData: keysOnly, keeping: isKept)
+        try await KeyEpochs.rotateKey(of: entry, in: directory, mayKeepData: keysOnly, keeping: isKept, &edit)
         return file
       }
       let next = FileKey.random(epoch: key.epoch + 1)
-      try await edit.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
-      if entryKey != .with { try await edit.requireRemainingReadcap(of: file) }
+      try await KeyEpochs.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept, &edit)
+      if entryKey != .with { try await KeyEpochs.requireRemainingReadcap(of: file, &edit) }
       if entryKey == .replaceExisting { return file }
       entry.key = entryKey == .with ? next : nil
       entry.nextKey = nil
@@ -146,8 +146,8 @@ struct KeyRotation: Sendable {
       guard record.content.part.keyEpoch == key.epoch else { throw .keyOutdated(file) }
       try await changing(&edit, record)
       let next = FileKey.random(epoch: key.epoch + 1)
-      try await edit.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
-      try await edit.requireRemainingReadcap(of: file)
+      try await KeyEpochs.beginEpoch(of: file, from: key, to: next, keysOnly: keysOnly, keeping: isKept, &edit)
+      try await KeyEpochs.requireRemainingReadcap(of: file, &edit)
       if try await self.core.commit(&edit) != nil { return self.core.keysFromReadcaps.note(next, of: file) }
       return try await self.core.results.find(operation, in: file.generation) != nil ? () : nil
     }
@@ -175,7 +175,7 @@ struct KeyRotation: Sendable {
         return nil
       }
       try await changing(&edit, record)
-      try await edit.filterReadcaps(of: file, keeping: isKept)
+      try await ReadcapChanges.filterReadcaps(of: file, keeping: isKept, &edit)
       if let committed = try await self.core.commit(&edit)?[file] { return committed.content.part.keyEpoch }
       return try await self.core.results.find(operation, in: file.generation) != nil
         ? record.content.part.keyEpoch : nil

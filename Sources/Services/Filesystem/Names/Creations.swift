@@ -216,8 +216,9 @@ package struct Creations: Sendable {
       // A link prevents a file's deletion, so adding one needs write permission, except for the owner.
       let isOwn = place.access.hasOwnerRights(for: record.attributes.part, request.caller)
       try self.core.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)
-      try await edit.requireNoMoreReaders(
-        of: state.fileID, from: place.directories, to: newPlace.directories, place.access, isAccepted: acceptsReaders)
+      try await KeyReaders.requireNoMoreReaders(
+        of: state.fileID, from: place.directories, to: newPlace.directories, place.access, isAccepted: acceptsReaders,
+        &edit)
       try await ShareConsent.requireLinkable(entry, from: place.directories, to: newPlace.directories, &edit)
       try await edit.addInodeLink(state.fileID, in: parent.fileID)
       edit.updateChangeTime(of: state.fileID, in: parent.fileID)
@@ -226,53 +227,12 @@ package struct Creations: Sendable {
       entry.nextKey = nil
       entry.safeInDirectoryEpoch = try edit.originalRecord(of: parent).content.part.keyEpoch
       // Principals with a readcap for a directory above the existing name may also have the file's key.
-      let isShared = try await edit.anyHasReadcaps(
-        Filesystem.unsharedAncestors(place.directories, for: newPlace.directories))
+      let isShared = try await KeyReaders.anyHasReadcaps(
+        Filesystem.unsharedAncestors(place.directories, for: newPlace.directories), &edit)
       entry.isMarkedCompromised = isShared || place.isFoundKeyCompromised
       try await edit.insertUnchecked(entry, in: parent)
       try await FileHistory(in: parent).store(in: entry, &edit)
       return state.fileID
     }
-  }
-}
-
-extension Edit {
-  /// Updates the file's status change time (ctime) after a name was added or removed, as POSIX requires for link() and
-  /// unlink().
-  mutating func updateChangeTime(of file: FileID, in directory: FileID) {
-    // If another cluster stores the file, separate commits change its links, and nothing else.
-    guard file.generation == directory.generation, var draft = self.drafts[file], !draft.isRemoved,
-      draft.currentLinks?.count ?? 0 > 0, let attributes = draft.currentAttributes
-    else { return }
-    draft.change(attributes, at: self.time, actingFor: self.actingFor)
-    self.put(draft)
-  }
-
-  /// Creates an inode with a name in a directory that is open in the edit.
-  mutating func createInode(
-    _ entry: DirectoryEntry, in parent: InodeState, content: ContentPart, mode: Mode, owner: TreePath,
-    unix: UnixAttributes? = nil, blocks: Commit.Blocks? = nil, credential: [UInt8]? = nil
-  ) async throws(FilesystemError) {
-    // The group is the parent's, as in a set-group-ID directory, so that all files of a directory share a group.
-    let group = try self.originalRecord(of: parent).attributes.part.rules.group
-    let acting = self.actingFor
-    var entry = entry
-    entry.safeInDirectoryEpoch = try self.originalRecord(of: parent).content.part.keyEpoch
-    var content = content
-    content.actingFor = acting
-    var attributes = AttributesPart(
-      fileID: entry.fileID, version: 1, type: entry.type,
-      rules: AccessRules(owner: owner, group: group, mode: mode), changed: self.time, created: self.time)
-    attributes.actingFor = acting
-    if let key = entry.key, let unix = try self.newFileUnixAttributes(unix, entry.type, in: parent) {
-      attributes.extendedAttributes = try unix.sealedForNewFile(with: key, of: content)
-    }
-    var links = LinksPart(fileID: entry.fileID, version: 1, count: 1, parents: [parent.fileID])
-    links.actingFor = acting
-    var draft = RecordDraft(new: entry.fileID, content: content, attributes: attributes, links: links)
-    draft.blocks = blocks
-    draft.credential = credential
-    self.put(draft)
-    try await self.insertUnchecked(entry, in: parent)
   }
 }

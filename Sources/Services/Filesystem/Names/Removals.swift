@@ -68,9 +68,9 @@ package struct Removals: Sendable {
           try await place.access.requireManagerIfShared(
             of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
         }
-        try await edit.requireUnchanged(entry, if: kind)
-        if try await edit.removeDanglingEntry(entry, from: parent) { return nil }
-        try await edit.checkSticky(entry.fileID, in: parent, place.access)
+        try await Self.requireUnchanged(entry, if: kind, &edit)
+        if try await EntryRemoval.removeDanglingEntry(entry, from: parent, &edit) { return nil }
+        try await EntryRemoval.checkSticky(entry.fileID, in: parent, place.access, &edit)
         if entry.type == .directory, kind == .file { throw .isDirectory }
         if entry.type != .directory, kind == .directory { throw .notDirectory }
         try await displacement.remove(entry, in: parent, &edit)
@@ -98,7 +98,7 @@ package struct Removals: Sendable {
         return try await self.trash.item(record.fileID, from: parent)
       }
     }
-    if path.fileReference.isInTrash { await self.trash.keeper.requestScan() }
+    if path.fileReference.isInTrash { await self.trash.ledger.requestScan() }
     return item
   }
 
@@ -121,120 +121,18 @@ package struct Removals: Sendable {
     }
     return place
   }
-}
 
-extension Edit {
   /// Throws `fileChanged` if a removal expects another file than that of an entry, or another version of it.
-  mutating func requireUnchanged(
-    _ entry: DirectoryEntry, if kind: ExpectedFileType
+  private static func requireUnchanged(
+    _ entry: DirectoryEntry, if kind: ExpectedFileType, _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard case .unchanged(let expected) = kind else { return }
-    let stored = try await self.originalRecord(entry.fileID)
-    // An earlier request in this edit may have changed the file.
-    let draft = self.drafts[entry.fileID] ?? stored.map { RecordDraft($0) }
+    let stored = try await edit.originalRecord(entry.fileID)
+    // An earlier request in the edit may have changed the file.
+    let draft = edit.drafts[entry.fileID] ?? stored.map { Edit.RecordDraft($0) }
     try expected.requireUnchanged(
       entry.fileID, stored: stored,
       lastChange: max(draft?.currentContent?.plainVersion ?? .absent, draft?.currentAttributes?.version ?? .absent))
-  }
-
-  /// Removes an entry whose inode does not exist, as confirmed by the cluster that would store it. Throws if the inode
-  /// is damaged or cannot be reached.
-  ///
-  /// No commit of a filesystem service leaves such an entry, so removing one is harmless. If the inode was removed
-  /// after the directory was read, its entry was removed, too, and the commit fails.
-  ///
-  /// - Returns: false when the inode exists; then nothing was done.
-  mutating func removeDanglingEntry(_ entry: DirectoryEntry, from parent: InodeState) async throws(FilesystemError)
-    -> Bool
-  {
-    // Inodes that this edit creates are not stored yet.
-    guard self.drafts[entry.fileID] == nil, try await self.originalRecord(entry.fileID) == nil else { return false }
-    // The owner of the missing file is unknown, so only the owner of a sticky directory or of the root may remove it.
-    let rules = try self.originalRecord(of: parent).attributes.part.rules
-    if rules.mode.isSticky, let path = self.caller.path, rules.owner != path {
-      guard try await self.filesystem.ownsRootDirectory(self.caller) else { throw .permissionDenied }
-    }
-    try await self.removeEntry(entry.name, in: parent)
-    return true
-  }
-
-  /// Removes entries, and deletes each inode that loses its last name.
-  mutating func deleteEntries(_ entries: [DirectoryEntry], from parent: InodeState) async throws(FilesystemError) {
-    for (file, names) in Dictionary(grouping: entries, by: \.fileID) {
-      for entry in names { try await self.removeEntry(entry.name, in: parent) }
-      if try await self.handleMissingLink(file, from: parent.fileID) { continue }
-      for entry in names {
-        try await RemainingNames(lost: entry, directory: parent, core: self.filesystem).markIfCompromised(&self)
-      }
-      try await self.removeInodeLink(file, from: parent.fileID, count: names.count)
-      self.updateChangeTime(of: file, in: parent.fileID)
-    }
-  }
-
-  /// Call this after removing an entry, and before removing the link from its inode. If the inode does not name this
-  /// directory as a parent, there is no link to remove. If it has no parents at all, this deletes the inode. No commit
-  /// of a filesystem service leaves such an inode.
-  ///
-  /// - Returns: whether there is no link to remove. If false, nothing was done.
-  mutating func handleMissingLink(_ file: FileID, from directory: FileID) async throws(FilesystemError) -> Bool {
-    guard self.drafts[file] == nil, let record = try await self.originalRecord(file) else { return false }
-    let links = record.links.part
-    guard links.pending == nil, !links.parents.contains(directory) else { return false }
-    if links.parents.isEmpty {
-      var draft = RecordDraft(record)
-      draft.isRemoved = true
-      self.put(draft)
-    }
-    return true
-  }
-
-  /// Requires that a directory is empty, both now and when the edit is committed.
-  mutating func requireEmpty(_ entry: DirectoryEntry) async throws(FilesystemError) {
-    do throws(FilesystemError) { try await self.openDirectory(try await self.filesystem.state(of: entry)) } catch {
-      // The key was replaced after the parent directory was read.
-      if case .keyOutdated = error { throw .contended }
-      // The entry existed when the parent directory was read.
-      if case .notFound = error { throw try await self.damageOrConflict(.dataLoss(entry.fileID, .missing)) }
-      throw error
-    }
-    guard self.directories[entry.fileID]?.entries.isEmpty == true else { throw .notEmpty }
-  }
-
-  /// In a sticky directory, only the owner of the file or of the directory may remove or rename a file.
-  mutating func checkSticky(_ file: FileID, in parent: InodeState, _ access: PathAccess) async throws(FilesystemError) {
-    let directory = try self.originalRecord(of: parent).attributes.part
-    guard access.isSticky(directory, for: self.caller), let path = self.caller.path else { return }
-    let owner = try await self.draft(file).currentAttributes?.rules.owner
-    guard owner == path else { throw .permissionDenied }
-  }
-
-  /// Removes names on behalf of this process, and each file that has no other name. Removes only one name of each file.
-  ///
-  /// - Parameter areCopies: whether the entries are a drain's copies, whose keys and marks follow their originals.
-  /// - Returns: false after a conflict, or if a directory is not empty; nothing was done then.
-  mutating func removeNames(
-    _ entries: [DirectoryEntry], from directory: InodeState, areCopies: Bool = false
-  ) async throws(FilesystemError) -> Bool {
-    do throws(FilesystemError) {
-      try await self.openDirectory(directory)
-      var files: Set<FileID> = []
-      // A file with two names needs two commits.
-      for entry in entries where files.insert(entry.fileID).inserted {
-        guard let present = try await self.entry(entry.name, in: directory), present.fileID == entry.fileID else {
-          continue
-        }
-        if entry.type == .directory { try await self.requireEmpty(entry) }
-        try await self.removeEntry(entry.name, in: directory)
-        if !areCopies {
-          try await RemainingNames(lost: present, directory: directory, core: self.filesystem).markIfCompromised(&self)
-        }
-        try await self.removeInodeLink(entry.fileID, from: directory.fileID)
-      }
-      return try await self.filesystem.commit(&self) != nil
-    } catch {
-      guard error.isConflict || error == .notEmpty else { throw error }
-      return false
-    }
   }
 }
 

@@ -28,7 +28,7 @@ package struct Renames: Sendable {
     {
       return self.core.info(of: try await self.recordAfterRename(of: file))
     }
-    let consentScan = ConsentScan()
+    let scan = ConsentScan()
     let record = try await self.core.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
       let source = try await self.core.resolvedPath(
         of: from, for: request.caller, follow: false, rotating: .ofDirectories)
@@ -67,8 +67,7 @@ package struct Renames: Sendable {
         sourceAccess: source.access, targetAccess: target.access,
         targetParentName: target.parentName, trashedDirectories: self.trash.directories(onWayTo: source),
         expectsFreeName: target.found == nil && request.replacementTrashPolicy != .nothing,
-        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID,
-        consentScan: consentScan)
+        placeInTrash: sourceName.isInTrash ? source : nil, checkedTarget: target.found?.state.fileID)
       var request = request
       request.protectedFile = moved.state.fileID
       let policy: TrashPolicy = noReplace || target.found == nil ? .nothing : request.replacementTrashPolicy
@@ -83,16 +82,16 @@ package struct Renames: Sendable {
         // Also block the queue of a directory that is replaced, so that no entry is added to it meanwhile.
         let replaced = target.found.map { $0.state.type == .directory ? [$0.state] : [] } ?? []
         guard movesDirectory else {
-          return try await self.performRename(rename, displacement, alone: replaced, request)
+          return try await self.performRename(rename, displacement, scan, alone: replaced, request)
         }
-        await ShareConsent.prepare(rename, for: request.caller, in: self.core)
+        await ShareConsent.prepare(rename, scan, for: request.caller, in: self.core)
         return try await self.core.directoryMoveQueue.runExclusively { () async throws(FilesystemError) in
-          try await self.performRename(rename, displacement, alone: replaced, request)
+          try await self.performRename(rename, displacement, scan, alone: replaced, request)
         }
       }
     }
     guard let record else { throw .notFound }
-    if from.fileReference.isInTrash { await self.trash.keeper.requestScan() }
+    if from.fileReference.isInTrash { await self.trash.ledger.requestScan() }
     return self.core.info(of: record)
   }
 
@@ -106,14 +105,15 @@ package struct Renames: Sendable {
   ///
   /// - Parameter others: more directories whose queues to block, in addition to the two parents.
   private func performRename(
-    _ rename: Rename, _ displacement: Displacement, alone others: [InodeState], _ request: OperationContext
+    _ rename: Rename, _ displacement: Displacement, _ scan: ConsentScan, alone others: [InodeState],
+    _ request: OperationContext
   ) async throws(FilesystemError) -> InodeRecord? {
     let change = DirectoryChangeRequest(
       operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize,
       leaseHolder: request.leaseHolder
     ) { edit throws(FilesystemError) in
       edit.caller = request.caller
-      return try await self.performRename(rename, displacement, &edit)
+      return try await self.performRename(rename, displacement, scan, &edit)
     }
     return try await displacement.run { () throws(FilesystemError) in
       try await self.core.commitExclusiveDirectoryChange(rename.from, together: [rename.to] + others, change)
@@ -121,16 +121,18 @@ package struct Renames: Sendable {
   }
 
   func performRename(
-    _ rename: Rename, _ displacement: Displacement, _ edit: inout Edit
+    _ rename: Rename, _ displacement: Displacement, _ scan: ConsentScan, _ edit: inout Edit
   ) async throws(FilesystemError) -> FileID {
     try await edit.openDirectory(rename.to)
     try await edit.requireSameName(rename.to, rename.targetParentName)
-    for (parent, directory) in rename.trashedDirectories { try await edit.requireNotCondemned(directory, in: parent) }
+    for (parent, directory) in rename.trashedDirectories {
+      try await TrashEntries.requireNotCondemned(directory, in: parent, &edit)
+    }
     try edit.requirePermission([.write, .execute], in: rename.from, rename.sourceAccess)
     try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
     guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
     guard entry.type != .credential else { throw .wrongType }
-    try await edit.checkSticky(entry.fileID, in: rename.from, rename.sourceAccess)
+    try await EntryRemoval.checkSticky(entry.fileID, in: rename.from, rename.sourceAccess, &edit)
     // Read the record, which is the result if nothing needs to change.
     _ = try await edit.draft(entry.fileID)
     if rename.from.fileID == rename.to.fileID, rename.fromName == rename.toName { return entry.fileID }
@@ -139,10 +141,10 @@ package struct Renames: Sendable {
     if target?.fileID == entry.fileID, rename.exchanges || !rename.noReplace { return entry.fileID }
     var isVersion = false
     if let place = rename.placeInTrash { isVersion = try await Restoration.prepare(&entry, at: place, rename, &edit) }
-    try await self.requireMovable(entry, rename, &edit)
+    try await self.requireMovable(entry, rename, scan, &edit)
     if rename.exchanges {
       guard let target else { throw .notFound }
-      try await self.exchange(entry, with: target, rename, displacement, &edit)
+      try await self.exchange(entry, with: target, rename, displacement, scan, &edit)
       return entry.fileID
     }
     var history = isVersion ? FileHistory(in: rename.from) : try await FileHistory(of: entry, in: rename.from, &edit)
@@ -151,7 +153,7 @@ package struct Renames: Sendable {
     var inherited: [FileHistory.Item] = []
     if let target, try await self.requireReplaceable(target, by: entry, rename, displacement, &edit) {
       let former = try await edit.attributes(of: target.fileID)
-      try await edit.inheritAccess(from: former, for: entry, rename)
+      try await Self.inheritAccess(from: former, for: entry, rename, &edit)
       let successor = Displacement.Successor(
         name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
       // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
@@ -172,11 +174,11 @@ package struct Renames: Sendable {
   /// Gives each of two entries the name of the other one.
   private func exchange(
     _ entry: DirectoryEntry, with other: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
-    _ edit: inout Edit
+    _ scan: ConsentScan, _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard other.type != .credential else { throw .wrongType }
-    try await edit.checkSticky(other.fileID, in: rename.to, rename.targetAccess)
-    try await self.requireMovable(other, rename.reversed, &edit)
+    try await EntryRemoval.checkSticky(other.fileID, in: rename.to, rename.targetAccess, &edit)
+    try await self.requireMovable(other, rename.reversed, scan, &edit)
     var sides: [(entry: DirectoryEntry, rename: Rename, attributes: AttributesPart, history: FileHistory)] = []
     for (entry, rename) in [(entry, rename), (other, rename.reversed)] {
       let history = try await FileHistory(of: entry, in: rename.from, &edit)
@@ -184,7 +186,7 @@ package struct Renames: Sendable {
       try await edit.removeEntry(entry.name, in: rename.from)
     }
     for (var side, opposite) in zip(sides, sides.reversed()) {
-      try await edit.inheritAccess(from: opposite.attributes, for: side.entry, side.rename)
+      try await Self.inheritAccess(from: opposite.attributes, for: side.entry, side.rename, &edit)
       let after = try await edit.attributes(of: side.entry.fileID)
       try await side.history.pass(from: side.attributes, to: after, side.rename.sourceAccess, &edit)
       try await displacement.move(&side.history, of: side.attributes, side.rename, &edit)
@@ -205,8 +207,8 @@ package struct Renames: Sendable {
     if rename.expectsFreeName {
       throw .keyOutdated(target.fileID)
     }
-    if try await edit.removeDanglingEntry(target, from: rename.to) { return false }
-    try await edit.checkSticky(target.fileID, in: rename.to, rename.targetAccess)
+    if try await EntryRemoval.removeDanglingEntry(target, from: rename.to, &edit) { return false }
+    try await EntryRemoval.checkSticky(target.fileID, in: rename.to, rename.targetAccess, &edit)
     if try displacement.keepsContents() {
       guard target.fileID == rename.checkedTarget else { throw .keyOutdated(target.fileID) }
     } else if (entry.type == .directory) != (target.type == .directory) {
@@ -220,12 +222,12 @@ package struct Renames: Sendable {
 
   /// Requires that a file or directory may be moved to the new parent. Does not check names.
   private func requireMovable(
-    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+    _ entry: DirectoryEntry, _ rename: Rename, _ scan: ConsentScan, _ edit: inout Edit
   ) async throws(FilesystemError) {
-    try await edit.requireNoMoreReaders(
+    try await KeyReaders.requireNoMoreReaders(
       of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess,
-      isAccepted: rename.acceptsReaders)
-    try await ShareConsent.requireMovable(entry, rename, &edit)
+      isAccepted: rename.acceptsReaders, &edit)
+    try await ShareConsent.requireMovable(entry, rename, scan, &edit)
     guard entry.type == .directory else { return }
     if rename.from.fileID != rename.to.fileID { try await edit.require(rename.to.fileID, outside: entry.fileID) }
     // Read the record first. If another request then adds a credential below, the directory gets a new version, and
@@ -238,46 +240,24 @@ package struct Renames: Sendable {
   private func put(
     _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
-    let moved = try await edit.insertMoved(entry, as: rename.toName, rename)
+    let moved = try await rename.insertMoved(entry, as: rename.toName, &edit)
     if rename.from.fileID == rename.to.fileID, entry.type == .file, rename.placeInTrash == nil {
       self.trash.recentRenames.note(moved, formerName: entry.name, in: rename.to, edit)
     }
     return moved
   }
-}
-
-extension Edit {
-  /// Adds and returns an entry in the new directory of a rename. The caller must remove the old entry.
-  mutating func insertMoved(
-    _ entry: DirectoryEntry, as name: PathComponent, _ rename: Rename
-  ) async throws(FilesystemError) -> DirectoryEntry {
-    var entry = entry
-    entry.name = name
-    if rename.from.fileID != rename.to.fileID {
-      // Principals with a readcap for a former directory of the inode may also have the inode's key.
-      let wasExposed = entry.isCompromised(in: try self.originalRecord(of: rename.from).content.part.keyEpoch)
-      if try await self.losesKeyHolders(from: rename.sourceAncestors, to: rename.targetAncestors) || wasExposed {
-        try await RemainingNames(lost: entry, directory: rename.from, core: self.filesystem).markIfCompromised(&self)
-        entry.isMarkedCompromised = true
-      }
-      entry.safeInDirectoryEpoch = try self.originalRecord(of: rename.to).content.part.keyEpoch
-    }
-    try await self.insertUnchecked(entry, in: rename.to)
-    try await self.changeParent(entry.fileID, from: rename.from.fileID, to: rename.to.fileID)
-    return entry
-  }
 
   /// Makes a file take over access rules of the file that it replaces. A file with several names takes over no mode,
   /// because the mode applies to all of its names: with `ReplacedFileInheritance.all`, this does nothing for it. It can
   /// still take over the group and access list, because some programs save a new version through a hard link.
-  fileprivate mutating func inheritAccess(
-    from former: AttributesPart, for entry: DirectoryEntry, _ rename: Rename
+  private static func inheritAccess(
+    from former: AttributesPart, for entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) {
-    let draft = try await self.draft(entry.fileID)
+    let draft = try await edit.draft(entry.fileID)
     guard let inheritance = rename.inheritance, former.type == .file, entry.type == .file,
       inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, let own = draft.currentAttributes?.rules
     else { return }
-    let group = try self.originalRecord(of: rename.from).attributes.part.rules.group
+    let group = try edit.originalRecord(of: rename.from).attributes.part.rules.group
     let granted: AttributesPart = rename.targetAccess.effective(former)
     var inherited: AccessRules = former.rules
     inherited.entries = granted.rules.entries
@@ -286,89 +266,10 @@ extension Edit {
       (inherited.owner, inherited.mode) = (own.owner, inherited.mode.withoutEffectiveSetID)
     }
     let rules = own.inheritingFromReplacedFile(
-      inherited, inheriting: inheritance, directoryGroup: group, by: self.caller)
+      inherited, inheriting: inheritance, directoryGroup: group, by: edit.caller)
     guard rules != own else { return }
-    try await self.changeAttributes(of: entry.fileID) { $0.rules = rules }
+    try await edit.changeAttributes(of: entry.fileID) { $0.rules = rules }
     // Keys go with the access list.
-    try await self.shareKey(of: entry, withHoldersOf: granted.readcaps)
-  }
-
-  /// Whether a key that opens the last directory of one way may fail to open that of another way.
-  mutating func losesKeyHolders(from old: [FileID], to new: [FileID]) async throws(FilesystemError) -> Bool {
-    for file in Filesystem.unsharedAncestors(new, for: old)
-    where try await self.originalRecord(file)?.attributes.part.isCutOff == true { return true }
-    return try await self.anyHasReadcaps(Filesystem.unsharedAncestors(old, for: new))
-  }
-
-  /// Whether any of these directories has readcaps.
-  mutating func anyHasReadcaps(_ directories: [FileID]) async throws(FilesystemError) -> Bool {
-    for file in directories {
-      guard let record = try await self.originalRecord(file) else { throw .contended }
-      if !record.attributes.part.readcaps.isEmpty { return true }
-    }
-    return false
-  }
-
-  /// Replaces one parent directory in an inode's links part. Does not change directory entries.
-  mutating func changeParent(_ file: FileID, from: FileID, to: FileID) async throws(FilesystemError) {
-    let draft = try await self.draft(file)
-    guard var links = draft.currentLinks, let place = links.parents.firstIndex(of: from) else {
-      if let old = draft.old, try await !self.filesystem.wasUnmarkedBeforeCleanup(old) { throw .contended }
-      throw try await self.damageOrConflict(.dataLoss(file, .record))
-    }
-    links.parents[place] = to
-    // Within one directory the links stay the same, but signing them again gives the inode a new version.
-    self.put(draft.changing(links, actingFor: self.actingFor))
-  }
-}
-
-struct Rename: Sendable {
-  let from: InodeState
-  let fromName: PathComponent
-  let to: InodeState
-  let toName: PathComponent
-  let noReplace: Bool
-  var exchanges = false
-  /// The directories from the home to the old parent, and in `targetAncestors` to the new one.
-  let sourceAncestors: [FileID]
-  let targetAncestors: [FileID]
-  /// Whether to allow a directory whose key gives more principals access to the file.
-  var acceptsReaders = false
-  /// The access rules that a file takes over from the file that it replaces.
-  var inheritance: ReplacedFileInheritance?
-  /// Whether the caller may pass all directories on the way to the old parent, and in `targetAccess` to the new
-  /// one.
-  let sourceAccess: PathAccess
-  let targetAccess: PathAccess
-  /// The new parent's own name when the path was looked up.
-  var targetParentName: FoundDirectoryName?
-  /// The directories in the trash that contain the old name, each with its parent.
-  var trashedDirectories: [(parent: InodeState, directory: InodeState)] = []
-  /// Whether the lookup found no file with the new name. If a file has taken it since then, the path must be resolved
-  /// again, because that file may belong in the trash.
-  var expectsFreeName = false
-  /// The old path, if it names an item in the trash.
-  var placeInTrash: ResolvedPath?
-  /// The file that the lookup found with the new name. Only its contents were checked for a move to the trash.
-  var checkedTarget: FileID?
-  /// Checks a directory that enters or leaves a share.
-  var consentScan: ConsentScan = ConsentScan()
-
-  /// For an exchange: the rename of the other file, in the opposite direction.
-  var reversed: Rename {
-    Rename(
-      from: self.to, fromName: self.toName, to: self.from, toName: self.fromName, noReplace: self.noReplace,
-      exchanges: self.exchanges, sourceAncestors: self.targetAncestors, targetAncestors: self.sourceAncestors,
-      acceptsReaders: self.acceptsReaders, inheritance: self.inheritance, sourceAccess: self.targetAccess,
-      targetAccess: self.sourceAccess, consentScan: self.consentScan)
-  }
-}
-
-extension Rename {
-  /// A rename within one directory, to a free name.
-  init(_ name: PathComponent, to newName: PathComponent, in directory: InodeState) {
-    self.init(
-      from: directory, fromName: name, to: directory, toName: newName, noReplace: true, sourceAncestors: [],
-      targetAncestors: [], sourceAccess: .belowClosedDirectory, targetAccess: .belowClosedDirectory)
+    try await ReadcapChanges.shareKey(of: entry, withHoldersOf: granted.readcaps, &edit)
   }
 }

@@ -27,15 +27,6 @@ struct OpenFileWrite: Sendable {
   let precedingOperation: OperationID?
 }
 
-/// A request to lock or unlock a range of an open file.
-struct OpenFileLockRequest: Sendable {
-  let kind: LockKind?
-  let range: Range<UInt64>
-  let queues: Bool
-  /// The holder whose locks to take over first; nil for none.
-  let formerHolder: LockHolder?
-}
-
 /// The actor of an open file. It performs changes to the file and to its locks one at a time, so that a lock is never
 /// released during a write that relies on it.
 struct OpenFileActor: AsyncActorBehaviour {

@@ -10,7 +10,7 @@ enum ShareConsent {
   ///
   /// - Throws: `shareRefused`.
   static func requireMovable(
-    _ entry: DirectoryEntry, _ rename: Rename, _ edit: inout Edit
+    _ entry: DirectoryEntry, _ rename: Rename, _ scan: ConsentScan, _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard rename.from.fileID != rename.to.fileID else { return }
     let owner: TreePath = try await edit.attributes(of: entry.fileID).rules.owner
@@ -23,11 +23,11 @@ enum ShareConsent {
       return try await Self.require(crossing, of: entry.name, owner, hasOtherNames: hasOtherNames, edit)
     }
     let directory: InodeState = try await edit.filesystem.state(of: entry)
-    try await rename.consentScan.require(crossing, of: directory, named: entry.name, rename.sourceAccess, &edit)
+    try await scan.require(crossing, of: directory, named: entry.name, rename.sourceAccess, &edit)
   }
 
   /// Scans the directories that a rename moves before it blocks any queue. The rename itself reports refusals.
-  static func prepare(_ rename: Rename, for caller: CallerIdentity, in core: Filesystem) async {
+  static func prepare(_ rename: Rename, _ scan: ConsentScan, for caller: CallerIdentity, in core: Filesystem) async {
     guard rename.sourceAccess.share != nil || rename.targetAccess.share != nil else { return }
     try? await core.reading(rename.from, as: caller) { edit throws(FilesystemError) in
       try await edit.openDirectory(rename.to)
@@ -35,7 +35,7 @@ enum ShareConsent {
       try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
       for side in rename.exchanges ? [rename, rename.reversed] : [rename] {
         if let entry = try await edit.entry(side.fromName, in: side.from) {
-          try await Self.requireMovable(entry, side, &edit)
+          try await Self.requireMovable(entry, side, scan, &edit)
         }
       }
     }

@@ -13,7 +13,7 @@ final class Displacement: Sendable {
   private struct State {
     /// The file that the last attempt needed a copy of.
     var fileToCopy: (entry: DirectoryEntry, directory: InodeState)?
-    var copy: TrashCopy?
+    var copy: (any TrashCopy)?
     /// More than one, because the file can change during a copy.
     var remainingCopyCount: Int = 3
     var copyFailure: FilesystemError?
@@ -78,7 +78,7 @@ final class Displacement: Sendable {
     let state = self.state.withLock { $0 }
     await state.copy?.deleteUnlessNamed()
     let record = try result.get()
-    if state.newItem != nil || state.hasDeletedVersions { await self.trash.keeper.requestScan() }
+    if state.newItem != nil || state.hasDeletedVersions { await self.trash.ledger.requestScan() }
     return record
   }
 
@@ -89,7 +89,7 @@ final class Displacement: Sendable {
       await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
-        let copy = try await TrashCopy.make(
+        let copy = try await self.trash.copyType.make(
           of: entry, in: directory, isOptional: self.retention.mayDeleteInstead, self.trash, self.request)
         self.state.withLock { $0.copy = copy }
       } catch {
@@ -219,7 +219,7 @@ final class Displacement: Sendable {
       // The directory's record was read, and a new credential below gives it a new version.
       if plan != nil, self.retention.policy == .withContents {
         if try await self.filesystem.containsCredential(entry) { throw .notEmptyForTrash("CREDENTIALS") }
-      } else if let seconds = try await edit.requireEmptyButForTrash(entry), plan == nil {
+      } else if let seconds = try await TrashEntries.requireEmptyButForTrash(entry, &edit), plan == nil {
         // The items in the directory's own trash must not be lost, even if its name must be shortened for that.
         var name = self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: [])
         while name.encodedName == nil,
@@ -239,7 +239,7 @@ final class Displacement: Sendable {
     if self.request.deletesVersions, !history.versions.isEmpty, removed == nil || removed?.kind == .removed {
       try await history.pass(from: former, to: former, self.access, &edit)
       self.state.withLock { $0.hasDeletedVersions = true }
-      return try await edit.deleteEntries([entry] + history.versions.map(\.entry), from: directory)
+      return try await EntryRemoval.deleteEntries([entry] + history.versions.map(\.entry), from: directory, &edit)
     }
     try await history.stayBehind(former, &edit)
     try await self.delete(entry, history, in: directory, &edit)
@@ -249,7 +249,7 @@ final class Displacement: Sendable {
   private struct Plan {
     let name: TrashName
     /// Nil if the inode itself goes there.
-    var copy: TrashCopy?
+    var copy: (any TrashCopy)?
   }
 
   /// Nil if the file is not kept.
@@ -272,7 +272,7 @@ final class Displacement: Sendable {
     }
     // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
     if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
-      try await self.trash.keeper.register()
+      try await self.trash.ledger.register()
     }
     self.state.withLock { $0.hasKeptFile = true }
     if self.retention.mayDeleteInstead, draft.currentAttributes?.rules.owner == edit.caller.path {
@@ -297,7 +297,7 @@ final class Displacement: Sendable {
   private func newName(
     _ kind: TrashName.Kind, of original: PathComponent, for seconds: UInt32, after versions: [FileHistory.Item]
   ) -> TrashName {
-    let now = self.trash.keeper.timestamp
+    let now = self.trash.ledger.timestamp
     let previous = versions.map(\.name.removalTimeMilliseconds).last { $0 - Self.clockDifferenceMax < now }
     return TrashName(
       original, removed: max(now, (previous ?? 0) + 1), keptSeconds: seconds, mark: .random(in: kind.numbers))
@@ -308,7 +308,9 @@ final class Displacement: Sendable {
     _ entry: DirectoryEntry, _ plan: Plan, _ history: FileHistory, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
     self.state.withLock { $0.newItem = plan.name }
-    guard let copy = plan.copy else { return try await edit.renameIntoTrash(entry, in: directory, as: plan.name) }
+    guard let copy = plan.copy else {
+      return try await TrashEntries.renameIntoTrash(entry, in: directory, as: plan.name, &edit)
+    }
     let kept = try await copy.insert(as: plan.name, copying: entry, &edit)
     try await self.delete(entry, history, in: directory, &edit)
     return kept
@@ -319,7 +321,7 @@ final class Displacement: Sendable {
   ) async throws(FilesystemError) {
     if self.retention.cause == .truncation { return }
     if try await edit.draft(entry.fileID).currentLinks?.count ?? 0 > 1 { try await history.detach(from: entry, &edit) }
-    try await edit.deleteEntries([entry], from: directory)
+    try await EntryRemoval.deleteEntries([entry], from: directory, &edit)
   }
 }
 

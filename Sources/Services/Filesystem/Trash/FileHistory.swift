@@ -38,7 +38,7 @@ struct FileHistory: Sendable {
       self.versions = try await Self.items(list.stamps.map { $0.trashName(of: original) }, in: directory, &edit)
     } else if removed?.kind == nil {
       // In earlier releases, only the name tied a version to its file.
-      let names = (edit.trashNames(of: original, in: directory) ?? []).filter {
+      let names = (TrashEntries.trashNames(of: original, in: directory, edit) ?? []).filter {
         $0.kind == nil && $0.removalTimeMilliseconds < removed?.removalTimeMilliseconds ?? .max
       }
       let owner = try await edit.attributes(of: entry.fileID).rules.owner
@@ -79,7 +79,9 @@ struct FileHistory: Sendable {
     guard entry.type == .file, var values = try await edit.extendedAttributes(of: entry) else { return }
     if values.versions == nil, self.versions.isEmpty {
       // Without a list, the file would get the items that an earlier release has kept under this name.
-      guard edit.trashNames(of: entry.name, in: self.directory)?.contains(where: { $0.kind == nil }) == true else {
+      guard
+        TrashEntries.trashNames(of: entry.name, in: self.directory, edit)?.contains(where: { $0.kind == nil }) == true
+      else {
         return
       }
     }
@@ -152,14 +154,15 @@ struct FileHistory: Sendable {
       try await edit.changeAttributes(of: file) { $0.rules = rules }
     }
     do throws(FilesystemError) {
-      try await edit.requireNoMoreReaders(
-        of: file, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess, isAccepted: false)
+      try await KeyReaders.requireNoMoreReaders(
+        of: file, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess, isAccepted: false,
+        &edit)
     } catch {
       guard case .moreReaders = error else { throw error }
       return nil
     }
     try await edit.removeEntry(version.entry.name, in: rename.from)
-    return Item(entry: try await edit.insertMoved(version.entry, as: component, rename), name: name)
+    return Item(entry: try await rename.insertMoved(version.entry, as: component, &edit), name: name)
   }
 
   // MARK: Access
@@ -194,7 +197,7 @@ struct FileHistory: Sendable {
       guard let draft = try await edit.intactDraft(entry.fileID), draft.currentLinks?.count == 1,
         draft.currentAttributes?.readcaps.isEmpty == false
       else { continue }
-      try await edit.filterReadcaps(of: entry.fileID) { _ in false }
+      try await ReadcapChanges.filterReadcaps(of: entry.fileID, keeping: { _ in false }, &edit)
       entry.isMarkedCompromised = true
       try await edit.update(entry, in: self.directory)
     }
@@ -224,7 +227,7 @@ struct FileHistory: Sendable {
       draft.currentLinks?.count == 1, let created = draft.currentAttributes?.created,
       VersionThinning.wasShortLived(created: created / 1_000_000_000, replaced: newest.name.removalTimeSeconds)
     else { return }
-    try await edit.deleteEntries([newest.entry], from: self.directory)
+    try await EntryRemoval.deleteEntries([newest.entry], from: self.directory, &edit)
     self.versions.removeLast()
   }
 }

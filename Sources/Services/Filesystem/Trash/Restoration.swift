@@ -72,6 +72,6 @@ enum Restoration {
       }
     }
     if losesHolders { item.isMarkedCompromised = true }
-    if !isShared { try await edit.shareKey(of: item, withHoldersOf: readcaps) }
+    if !isShared { try await ReadcapChanges.shareKey(of: item, withHoldersOf: readcaps, &edit) }
   }
 }

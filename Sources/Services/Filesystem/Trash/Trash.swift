@@ -10,8 +10,9 @@ internal import Trust
 /// and the trash moves together with its directory.
 struct Trash: Sendable {
   let filesystem: Filesystem
-  let keeper: TrashKeeper
+  let ledger: TrashLedger
   let recentRenames: RecentRenames
+  let copyType: any TrashCopy.Type
 
   // MARK: Rules
 
@@ -71,8 +72,8 @@ struct Trash: Sendable {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
-        if seconds > 0, isMember { try? await self.keeper.register() }
-        if seconds > 0, actsForMembers { await self.keeper.reportChange() }
+        if seconds > 0, isMember { try? await self.ledger.register() }
+        if seconds > 0, actsForMembers { await self.ledger.reportChange() }
       } catch {
         keptSeconds = .failure(error)
       }
@@ -89,7 +90,7 @@ struct Trash: Sendable {
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
       mayBeOpen: draft.old != nil && self.filesystem.member?.openFiles.mayBeOpen(draft.fileID) ?? true,
       newestVersionAge: newestVersion.map {
-        (self.keeper.timestamp - $0.removalTimeMilliseconds) / 1_000
+        (self.ledger.timestamp - $0.removalTimeMilliseconds) / 1_000
       })
   }
 

@@ -5,12 +5,10 @@ internal import Trust
 
 /// A copy of a file's content that has no name yet. It goes to the trash in the commit that replaces the file, so a
 /// refused operation leaves no version.
-struct TrashCopy: Sendable {
-  let original: FileID
+protocol TrashCopy: Sendable {
+  var original: FileID { get }
   /// The version of the content that was copied.
-  let contentVersion: Version
-  private let upload: Upload
-  private let content: FileContentIO.ChangedContent
+  var contentVersion: Version { get }
 
   /// Copies a file. The caller must call ``deleteUnlessNamed()`` in the end.
   ///
@@ -18,43 +16,12 @@ struct TrashCopy: Sendable {
   static func make(
     of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ trash: Trash,
     _ request: OperationContext
-  ) async throws(FilesystemError) -> TrashCopy {
-    let (filesystem, uploads) = (trash.filesystem, Uploads(core: trash.filesystem, trash: trash))
-    let state = try await filesystem.state(of: entry)
-    guard let known = try await filesystem.newestVersion(state),
-      var reader = try await FileReader.pinning(known, state, in: filesystem),
-      var upload = try await uploads.beginNamelessUpload(like: entry.name, in: directory, request)
-    else { throw .keyOutdated(entry.fileID) }
-    upload.modificationTime = reader.info.modified
-    upload.announcedByteCount = reader.info.size
-    upload.isOptionalOwnItem = isOptional && known.record.attributes.part.rules.owner == request.caller.path
-    do throws(FilesystemError) {
-      var offset: UInt64 = 0
-      while offset < reader.info.size {
-        let bytes = try await reader.read(offset: offset, count: FileReads.readByteCountMax)
-        guard !bytes.isEmpty else { throw .contended }
-        try await upload.append(bytes)
-        offset += UInt64(bytes.count)
-      }
-      let content = try await upload.completeContentForSharedCommit()
-      return TrashCopy(
-        original: entry.fileID, contentVersion: known.record.content.part.plainVersion, upload: upload,
-        content: content)
-    } catch {
-      await upload.abandon()
-      throw error.isConflict ? .keyOutdated(entry.fileID) : error
-    }
-  }
+  ) async throws(FilesystemError) -> Self
 
   /// Adds the copy to the directory, with the rules and extended attributes of the original.
   func insert(
     as name: TrashName, copying entry: DirectoryEntry, _ edit: inout Edit
-  ) async throws(FilesystemError) -> DirectoryEntry {
-    let component = try await edit.requireFree(name, in: self.upload.parent)
-    let rules = try await edit.attributes(of: entry.fileID).rules
-    let values = try await edit.preservedExtendedAttributes(of: entry)
-    return try await edit.insertUploadedFile(self.upload, as: component, change: self.content, rules, values)
-  }
+  ) async throws(FilesystemError) -> DirectoryEntry
 
-  func deleteUnlessNamed() async { await self.upload.abandon() }
+  func deleteUnlessNamed() async
 }

@@ -27,7 +27,9 @@ enum TrashStanding: Hashable, Sendable {
     if place.access.share?.role(of: edit.caller) != nil { return standing }
     if try await place.access.hasOwnerRights(for: edit.attributes(of: item.fileID), edit.caller) { return standing }
     // An item of an earlier release may be a version. In a large directory, its file cannot find it to close it.
-    if standing == .stayedBehind || name.kind == nil && edit.trashNames(of: name.original, in: directory) == nil {
+    if standing == .stayedBehind
+      || name.kind == nil && TrashEntries.trashNames(of: name.original, in: directory, edit) == nil
+    {
       throw try await edit.damageOrConflict(.permissionDenied)
     }
     if name.kind == nil, let present = try await edit.entry(name.original, in: directory), present.type == .file {
@@ -54,7 +56,7 @@ struct TrashStandings: Sendable {
   ) async throws(FilesystemError) -> TrashStanding {
     guard item.type == .file, let name = TrashName(item.name), name.kind != .removed else { return .removed }
     if self.unreadFiles[name.original] == nil {
-      let items = namesakes ?? edit.trashNames(of: name.original, in: self.directory) ?? []
+      let items = namesakes ?? TrashEntries.trashNames(of: name.original, in: self.directory, edit) ?? []
       self.unreadFiles[name.original] = items.filter { $0.kind != .version }.compactMap(\.encodedName) + [name.original]
     }
     while self.filesByVersion[name] == nil, let next = self.unreadFiles[name.original]?.popLast() {

@@ -55,7 +55,7 @@ struct Versions: Sendable {
   ) async throws(FilesystemError) {
     var standings = TrashStandings(in: directory)
     let standing = try await standings.standing(of: item, &edit)
-    let renamed = try await edit.renameIntoTrash(item, in: directory, as: name)
+    let renamed = try await TrashEntries.renameIntoTrash(item, in: directory, as: name, &edit)
     guard case .version(let file) = standing else { return }
     var history = try await FileHistory(of: file, in: directory, &edit)
     history.add([FileHistory.Item(entry: renamed, name: name)])

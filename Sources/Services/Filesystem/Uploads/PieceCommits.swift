@@ -60,9 +60,9 @@ final class PieceCommits: Sendable {
       edit.setContent(of: &draft, to: change)
       edit.put(draft)
     } else {
-      try edit.createNamelessInode(
+      try Self.createNamelessInode(
         self.file, in: self.directory, owner: try self.request.writingPrincipal(), change: change,
-        operation: self.request.operation, isResumable: self.progress != nil)
+        operation: self.request.operation, isResumable: self.progress != nil, &edit)
     }
     if let base { edit.conditions = [.init(self.file, base.version, acceptanceDigest: base.acceptanceDigest)] }
     let records: [InodeRecord] = try edit.sign().records
@@ -106,5 +106,28 @@ final class PieceCommits: Sendable {
       guard newest.content.part.size >= size else { throw .sector(.busy) }
       return newest
     }
+  }
+
+  /// Creates an inode without a name, marked as pending.
+  private static func createNamelessInode(
+    _ file: FileID, in directory: FileID, owner: TreePath, change: FileContentIO.ChangedContent,
+    operation: OperationID?, isResumable: Bool = false, _ edit: inout Edit
+  ) throws(FilesystemError) {
+    let acting = edit.actingFor
+    var content = change.content
+    content.actingFor = acting
+    // Only the owner has access until the file gets its name.
+    var attributes = AttributesPart(
+      fileID: file, version: 1, type: .file,
+      rules: AccessRules(owner: owner, group: .root, mode: Mode(truncating: 0o600)),
+      changed: edit.time, created: edit.time)
+    attributes.actingFor = acting
+    var links = LinksPart(fileID: file, version: 1, count: 0, parents: [])
+    links.pending = PendingMark(directory: directory, operation: operation, since: edit.time, isUploading: true)
+    links.pending?.isResumable = isResumable
+    links.actingFor = acting
+    var draft = Edit.RecordDraft(new: file, content: content, attributes: attributes, links: links)
+    draft.blocks = change.blocks
+    edit.put(draft)
   }
 }

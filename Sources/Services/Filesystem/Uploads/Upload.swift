@@ -352,7 +352,7 @@ package struct Upload: Sendable {
       edit throws(FilesystemError) in
       edit.caller = self.request.caller
       edit.roomRequest = RoomRequest(self, storing: change.content, isLast: true)
-      try await edit.nameUpload(self, change: change)
+      try await UploadNaming.nameUpload(self, change: change, &edit)
       return self.fileID
     }
     return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in

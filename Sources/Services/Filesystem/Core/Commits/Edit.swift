@@ -489,6 +489,13 @@ struct Edit: Sendable {
 }
 
 extension Edit.RecordDraft {
+  /// Sets the content, with the version that the commit creates.
+  mutating func setContent(_ content: ContentPart) {
+    var content = content
+    content.version = self.version
+    self.content = content
+  }
+
   mutating func change(_ attributes: AttributesPart, at time: Int64, actingFor principal: TreePath?) {
     var attributes = attributes
     (attributes.version, attributes.changed, attributes.actingFor) = (self.version, time, principal)

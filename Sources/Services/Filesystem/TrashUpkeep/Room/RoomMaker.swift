@@ -36,7 +36,7 @@ struct RoomMaker: Sendable {
       quota = nil
     default: return false
     }
-    guard request.reach != .nothing, self.keeper.record != nil else { return false }
+    guard request.reach != .nothing, self.keeper.ledger.record != nil else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
     let hasRoom: Bool? = await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
       try? await self.makeRoom(for: commit, request, exceeding: quota)
@@ -123,7 +123,7 @@ struct RoomMaker: Sendable {
     if itemCount > 0 {
       let deletion = EarlyDeletion(itemCount: itemCount, limit: quota?.path, writer: request.writer)
       await self.keeper.state.earlyDeletions.add(deletion, in: self.filesystem)
-      await self.keeper.requestScan()
+      await self.keeper.ledger.requestScan()
     }
     return fits ?? false
   }

@@ -4,7 +4,8 @@ internal import Inodes
 internal import Sectors
 internal import Trust
 
-extension Edit {
+/// Replaces an inode's key within one edit: in its record, its readcaps and its entries.
+enum KeyEpochs {
   /// The most parent directories of an inode whose key can be replaced. An inode with more keeps its key.
   static let parentsMaxForKeyRotation = 32
 
@@ -16,10 +17,11 @@ extension Edit {
   ///   - next: the new key. Its epoch must be the next one.
   ///   - keysOnly: whether the only reason is that a trusted process was retired.
   ///   - isKept: selects the readcaps that get the new key. Others are removed.
-  mutating func beginEpoch(
-    of file: FileID, from key: FileKey, to next: FileKey, keysOnly: Bool, keeping isKept: (Readcap) -> Bool
+  static func beginEpoch(
+    of file: FileID, from key: FileKey, to next: FileKey, keysOnly: Bool, keeping isKept: (Readcap) -> Bool,
+    _ edit: inout Edit
   ) async throws(FilesystemError) {
-    var draft = try await self.draft(file)
+    var draft = try await edit.draft(file)
     guard var content = draft.currentContent, var attributes = draft.currentAttributes, !draft.isRemoved else {
       throw .contended
     }
@@ -27,7 +29,7 @@ extension Edit {
     guard content.keyEpoch == key.epoch else { throw .contended }
     let former: ContentPart = content
     let isSetByHand = attributes.setsModificationTime(ofContentAt: content.version)
-    let readcaps = await self.filesystem.resealedReadcaps(attributes.readcaps.filter(isKept), of: file, sealing: next)
+    let readcaps = await edit.filesystem.resealedReadcaps(attributes.readcaps.filter(isKept), of: file, sealing: next)
     // If a readcap could not be renewed, the task of its removed principal will not find this file.
     let keepsData: Bool = keysOnly && readcaps.count == attributes.readcaps.count(where: isKept)
     do { try content.beginEpoch(from: key, to: next, keysOnly: keepsData) } catch {
@@ -52,7 +54,7 @@ extension Edit {
           throw .dataLoss(file, .record)
         }
       }
-      if try await RequestDigests(filesystem: self.filesystem).keepsEarlierKeys(attributes) {
+      if try await RequestDigests(filesystem: edit.filesystem).keepsEarlierKeys(attributes) {
         let cipher = SectorCipher(key: next, contentID: content.stableContentID)
         guard var values = try? ExtendedAttributes(opening: attributes.extendedAttributes, with: cipher) else {
           throw .dataLoss(file, .record)
@@ -64,16 +66,16 @@ extension Edit {
       attributes.actingFor = nil
       draft.attributes = attributes
     }
-    self.put(draft)
-    self.setNewKey(next, of: file)
+    edit.put(draft)
+    edit.setNewKey(next, of: file)
   }
 
   /// Requires that the inode's key is sealed to at least one principal. Call this when no directory entry contains the
   /// key, because the data would be lost otherwise. For the root directory, the principal must be a process that serves
   /// it.
-  mutating func requireRemainingReadcap(of file: FileID) async throws(FilesystemError) {
-    let readcaps = try await self.draft(file).currentAttributes?.readcaps ?? []
-    let credentials = try await self.filesystem.requireMember().credentials
+  static func requireRemainingReadcap(of file: FileID, _ edit: inout Edit) async throws(FilesystemError) {
+    let readcaps = try await edit.draft(file).currentAttributes?.readcaps ?? []
+    let credentials = try await edit.filesystem.requireMember().credentials
     guard
       readcaps.contains(where: { readcap in
         guard file == .rootDirectory else { return true }
@@ -88,32 +90,34 @@ extension Edit {
   /// must belong to one generation.
   ///
   /// - Parameters:
-  ///   - directory: must be open in this edit.
+  ///   - directory: must be open in the edit.
   ///   - mayKeepData: whether existing data may keep the former key, if no entry needs resealing.
-  mutating func rotateKey(
-    of entry: DirectoryEntry, in directory: InodeState, mayKeepData: Bool, keeping isKept: (Readcap) -> Bool
+  static func rotateKey(
+    of entry: DirectoryEntry, in directory: InodeState, mayKeepData: Bool, keeping isKept: (Readcap) -> Bool,
+    _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard let key = entry.key, key.epoch < .max else { throw .limitReached("key epochs") }
     // If another cluster stores one of the entries, the key must be replaced from the directory there.
-    let parents = try await self.draft(entry.fileID).currentLinks?.parents ?? []
+    let parents = try await edit.draft(entry.fileID).currentLinks?.parents ?? []
     if let foreign = parents.first(where: { $0.generation != entry.fileID.generation }) {
       throw .keyStandsElsewhere(foreign)
     }
-    let keysOnly: Bool = mayKeepData ? try await self.isKeysOnlyRotation(of: entry, in: directory, parents) : false
+    let keysOnly: Bool =
+      mayKeepData ? try await Self.isKeysOnlyRotation(of: entry, in: directory, parents, &edit) : false
     let next: FileKey = .random(epoch: key.epoch + 1)
-    try await self.beginEpoch(of: entry.fileID, from: key, to: next, keysOnly: keysOnly, keeping: isKept)
-    try await self.updateKeyInEntries(entry.fileID, key: next, in: directory, entry.name)
+    try await Self.beginEpoch(of: entry.fileID, from: key, to: next, keysOnly: keysOnly, keeping: isKept, &edit)
+    try await Self.updateKeyInEntries(entry.fileID, key: next, in: directory, named: entry.name, &edit)
   }
 
   /// Whether neither an entry nor another name of its inode needs resealing.
-  private mutating func isKeysOnlyRotation(
-    of entry: DirectoryEntry, in directory: InodeState, _ parents: [FileID]
+  private static func isKeysOnlyRotation(
+    of entry: DirectoryEntry, in directory: InodeState, _ parents: [FileID], _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
-    if entry.needsResealing(in: try self.originalRecord(of: directory).content.part) { return false }
+    if entry.needsResealing(in: try edit.originalRecord(of: directory).content.part) { return false }
     if parents.count == 1 { return true }
-    for parent in try await self.openParents(parents, of: entry.fileID, including: directory) {
-      let content: ContentPart = try self.originalRecord(of: parent).content.part
-      let names: [DirectoryEntry] = try await self.entries(of: entry.fileID, in: parent)
+    for parent in try await Self.openParents(parents, of: entry.fileID, including: directory, &edit) {
+      let content: ContentPart = try edit.originalRecord(of: parent).content.part
+      let names: [DirectoryEntry] = try await edit.entries(of: entry.fileID, in: parent)
       if names.contains(where: { $0.needsResealing(in: content) }) { return false }
     }
     return true
@@ -124,48 +128,49 @@ extension Edit {
   /// - Parameters:
   ///   - directory: one of these directories; nil if none is known.
   ///   - name: the inode's name in that directory.
-  mutating func updateKeyInEntries(
-    _ file: FileID, key: FileKey, in directory: InodeState?, _ name: PathComponent? = nil
+  static func updateKeyInEntries(
+    _ file: FileID, key: FileKey, in directory: InodeState?, named name: PathComponent? = nil, _ edit: inout Edit
   ) async throws(FilesystemError) {
-    guard let parents = try await self.draft(file).currentLinks?.parents else { throw .dataLoss(file, .record) }
-    let directories: [InodeState] = try await self.openParents(parents, of: file, including: directory)
-    if parents.count == 1, let directory, let name, var entry = try await self.entry(name, in: directory),
+    guard let parents = try await edit.draft(file).currentLinks?.parents else { throw .dataLoss(file, .record) }
+    let directories: [InodeState] = try await Self.openParents(parents, of: file, including: directory, &edit)
+    if parents.count == 1, let directory, let name, var entry = try await edit.entry(name, in: directory),
       entry.fileID == file
     {
-      try await self.set(&entry, to: key, in: directory, try self.originalRecord(of: directory).content.part.keyEpoch)
+      try await Self.set(
+        &entry, to: key, in: directory, try edit.originalRecord(of: directory).content.part.keyEpoch, &edit)
       return
     }
     for directory in directories {
-      let epoch = try self.originalRecord(of: directory).content.part.keyEpoch
-      for var entry in try await self.entries(of: file, in: directory) where entry.key != nil {
-        try await self.set(&entry, to: key, in: directory, epoch)
+      let epoch = try edit.originalRecord(of: directory).content.part.keyEpoch
+      for var entry in try await edit.entries(of: file, in: directory) where entry.key != nil {
+        try await Self.set(&entry, to: key, in: directory, epoch, &edit)
       }
     }
   }
 
   /// Opens an inode's parents of its own generation. `directory` is open already.
-  private mutating func openParents(
-    _ parents: [FileID], of file: FileID, including directory: InodeState?
+  private static func openParents(
+    _ parents: [FileID], of file: FileID, including directory: InodeState?, _ edit: inout Edit
   ) async throws(FilesystemError) -> [InodeState] {
     let others = Set(parents.filter { $0.generation == file.generation }).subtracting(
       [directory?.fileID].compactMap(\.self))
     guard others.count < Self.parentsMaxForKeyRotation else { throw .limitReached("links") }
     var directories = directory.map { [$0] } ?? []
     for other in others.sorted() {
-      guard let state = try await self.filesystem.directory(at: other) else { throw .noKey(other) }
-      try await self.openDirectory(state)
+      guard let state = try await edit.filesystem.directory(at: other) else { throw .noKey(other) }
+      try await edit.openDirectory(state)
       directories.append(state)
     }
     return directories
   }
 
-  private mutating func set(
-    _ entry: inout DirectoryEntry, to key: FileKey, in directory: InodeState, _ epoch: UInt32
+  private static func set(
+    _ entry: inout DirectoryEntry, to key: FileKey, in directory: InodeState, _ epoch: UInt32, _ edit: inout Edit
   ) async throws(FilesystemError) {
     entry.key = key
     entry.nextKey = nil
     entry.safeInDirectoryEpoch = epoch
     entry.isMarkedCompromised = false
-    try await self.update(entry, in: directory)
+    try await edit.update(entry, in: directory)
   }
 }

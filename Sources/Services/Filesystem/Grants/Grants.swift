@@ -54,8 +54,8 @@ package struct Grants: Sendable {
       var edit = Edit(self.core, caller: request.caller)
       guard try await edit.originalRecord(state.fileID) != nil else { return nil }
       try await edit.complete(request.identifiedOperation, about: state.fileID)
-      try await edit.replaceAccessEntry(of: state.fileID, for: subject, permission)
-      if let readcap { try await edit.add(readcap, to: state.fileID) }
+      try await Self.replaceAccessEntry(of: state.fileID, for: subject, permission, &edit)
+      if let readcap { try await ReadcapChanges.add(readcap, to: state.fileID, &edit) }
       return try await self.core.commit(&edit)?[state.fileID].map { FileInfo($0) }
     }
   }
@@ -103,9 +103,9 @@ package struct Grants: Sendable {
             if state.type == .file, record.links.part.version != known.record.links.part.version {
               throw .keyOutdated(record.fileID)
             }
-            try await edit.replaceAccessEntry(of: record.fileID, for: subject, [])
+            try await Self.replaceAccessEntry(of: record.fileID, for: subject, [], &edit)
             for holder in holders where subject != .principal(holder) {
-              try await edit.replaceAccessEntry(of: record.fileID, for: .principal(holder), [])
+              try await Self.replaceAccessEntry(of: record.fileID, for: .principal(holder), [], &edit)
             }
           }
         }
@@ -120,7 +120,7 @@ package struct Grants: Sendable {
         return (FileInfo(record), nil)
       }
       try await edit.complete(request.identifiedOperation, about: state.fileID)
-      try await edit.replaceAccessEntry(of: state.fileID, for: subject, [])
+      try await Self.replaceAccessEntry(of: state.fileID, for: subject, [], &edit)
       return try await self.core.commit(&edit)?[state.fileID].map { (FileInfo($0), nil) }
     }
   }
@@ -174,7 +174,7 @@ package struct Grants: Sendable {
         edit, record throws(FilesystemError) in
         // A drain copies the contents to where the parent's key opens them, and makes the originals unreadable.
         if isCutOff, try self.tasks.isDrainingAtOr(below: place.path) { throw .drainRefused(.underWay) }
-        try await edit.setCutOffAttribute(record.fileID, isCutOff)
+        try await edit.changeAttributes(of: record.fileID) { $0.isCutOff = isCutOff }
       }
     }
     if isCutOff {
@@ -223,5 +223,17 @@ package struct Grants: Sendable {
     guard try await self.core.results.find(request.identifiedOperation, in: file.generation) != nil
     else { return nil }
     return try await self.core.newestRecord(file).map { FileInfo($0) }
+  }
+
+  /// Replaces a subject's entry in the access list. An empty permission removes it.
+  private static func replaceAccessEntry(
+    of file: FileID, for subject: AccessEntry.Subject, _ permission: Permission, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    try await edit.changeAttributes(of: file) { attributes in
+      attributes.rules.entries.removeAll { $0.subject == subject }
+      if !permission.isEmpty { attributes.rules.entries.append(AccessEntry(subject, permission)) }
+    }
+    let count = try await edit.draft(file).currentAttributes?.rules.entries.count ?? 0
+    guard count <= RecordLimits.accessEntriesMax else { throw .limitReached("access") }
   }
 }

@@ -11,14 +11,50 @@ extension Edit {
     return attributes
   }
 
-  /// The draft of an inode; nil if its record is damaged or missing, which must not fail a change of another file.
-  mutating func intactDraft(_ file: FileID) async throws(FilesystemError) -> RecordDraft? {
-    do throws(FilesystemError) { return try await self.draft(file) } catch {
-      switch error {
-      case .dataLoss, .sector(.dataLoss): return nil
-      default: throw error
-      }
-    }
+  mutating func changeAttributes(
+    of file: FileID, _ change: (inout AttributesPart) -> Void
+  ) async throws(FilesystemError) {
+    var draft = try await self.draft(file)
+    guard var attributes = draft.currentAttributes else { throw .dataLoss(file, .record) }
+    change(&attributes)
+    draft.change(attributes, at: self.time, actingFor: self.actingFor)
+    self.put(draft)
+  }
+
+  /// Sets attributes of a record.
+  ///
+  /// - Parameter sealed: the new extended attributes, sealed; nil to keep the present ones.
+  mutating func setAttributes(
+    of record: InodeRecord, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
+  ) {
+    var draft = RecordDraft(record)
+    self.setAttributes(of: &draft, change, extendedAttributes: sealed)
+    self.put(draft)
+  }
+
+  /// Adds changed attributes to a draft. Set its content first, because a modification time that the caller sets is
+  /// valid only for the present version of the content.
+  func setAttributes(
+    of draft: inout RecordDraft, _ change: AttributeChange, extendedAttributes sealed: [UInt8]? = nil
+  ) {
+    guard var attributes = draft.currentAttributes, let content = draft.currentContent else { return }
+    attributes.version = draft.version
+    attributes.changed = self.time
+    attributes.actingFor = self.actingFor
+    change.apply(to: &attributes, ofContentAt: content.version)
+    if let sealed { attributes.extendedAttributes = sealed }
+    draft.attributes = attributes
+  }
+
+  /// Updates the file's status change time (ctime) after a name was added or removed, as POSIX requires for link() and
+  /// unlink().
+  mutating func updateChangeTime(of file: FileID, in directory: FileID) {
+    // If another cluster stores the file, separate commits change its links, and nothing else.
+    guard file.generation == directory.generation, var draft = self.drafts[file], !draft.isRemoved,
+      draft.currentLinks?.count ?? 0 > 0, let attributes = draft.currentAttributes
+    else { return }
+    draft.change(attributes, at: self.time, actingFor: self.actingFor)
+    self.put(draft)
   }
 
   /// Requires that the caller may read a file in the directory of a place, by the record as it was first read.
@@ -51,19 +87,6 @@ extension Edit {
     }
     let sealed = try values.sealed(with: cipher)
     try await self.changeAttributes(of: entry.fileID) { $0.extendedAttributes = sealed }
-  }
-
-  /// The extended attributes for a new inode that replaces or copies a file. Clears the set-user-ID and set-group-ID
-  /// bits, as every write does.
-  mutating func preservedExtendedAttributes(
-    of entry: DirectoryEntry
-  ) async throws(FilesystemError) -> ExtendedAttributes {
-    var preserved = try await self.extendedAttributes(of: entry) ?? ExtendedAttributes()
-    preserved.unix?.clearSetID()
-    preserved.unix?.specialFileKind = nil
-    preserved.unix?.device = 0
-    preserved.versions = nil
-    return preserved
   }
 
   private mutating func cipher(of entry: DirectoryEntry) async throws(FilesystemError) -> SectorCipher? {

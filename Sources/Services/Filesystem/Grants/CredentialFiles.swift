@@ -110,7 +110,7 @@ package struct CredentialFiles: Sendable {
       }
       if let present {
         about = present.fileID
-        try await edit.replaceCredential(present, by: file)
+        try await Self.replaceCredential(present, by: file, &edit)
       } else {
         let refused = [member.credentials.highestRefusedSerial(at: path), unrecorded?.serial].compactMap(\.self).max()
         if let refused, file.claims.serial <= refused {
@@ -129,11 +129,11 @@ package struct CredentialFiles: Sendable {
         let again = try await self.core.resolvedPath(
           of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
         guard again.directories == place.directories else { throw .keyOutdated(parent.fileID) }
-        try await edit.createCredential(
+        try await Self.createCredential(
           name: name, fileID: fileID, in: parent, bytes: file.bytes, owner: owner, contentID: contentID,
-          sectorSize: volume.sectorSize)
+          sectorSize: volume.sectorSize, &edit)
       }
-      if let readcap { try await edit.add(readcap, to: parent.fileID) }
+      if let readcap { try await ReadcapChanges.add(readcap, to: parent.fileID, &edit) }
       return about
     }
     let old = try await self.keys.credentialFile(at: place)
@@ -157,26 +157,26 @@ package struct CredentialFiles: Sendable {
         generation: home.attributes.part.servedByGeneration ?? parent.fileID.generation)
     }
   }
-}
 
-extension Edit {
   /// Creates a credential file. It is signed, not encrypted.
-  mutating func createCredential(
+  private static func createCredential(
     name: PathComponent, fileID: FileID, in parent: InodeState, bytes: [UInt8], owner: TreePath, contentID: [UInt8],
-    sectorSize: Int
+    sectorSize: Int, _ edit: inout Edit
   ) async throws(FilesystemError) {
     let content = ContentPart(
       fileID: fileID, version: 1, sectorSize: sectorSize, contentID: contentID,
-      modified: self.time)
-    try await self.createInode(
+      modified: edit.time)
+    try await edit.createInode(
       DirectoryEntry(name: name, fileID: fileID, type: .credential, key: nil), in: parent, content: content,
       mode: Mode(truncating: 0o644), owner: owner, credential: bytes)
   }
 
   /// Replaces a credential file by a newer one.
-  mutating func replaceCredential(_ entry: DirectoryEntry, by file: CredentialFile) async throws(FilesystemError) {
+  private static func replaceCredential(_ entry: DirectoryEntry, by file: CredentialFile, _ edit: inout Edit)
+    async throws(FilesystemError)
+  {
     guard entry.type == .credential else { throw .alreadyExists }
-    var draft = try await self.draft(entry.fileID)
+    var draft = try await edit.draft(entry.fileID)
     guard let old = draft.old.flatMap({ try? CredentialFile(bytes: $0.credential) }) else {
       throw .dataLoss(entry.fileID, .record)
     }
@@ -185,23 +185,9 @@ extension Edit {
     }
     draft.credential = file.bytes
     if let attributes = draft.currentAttributes {
-      draft.change(attributes, at: self.time, actingFor: self.actingFor)
+      draft.change(attributes, at: edit.time, actingFor: edit.actingFor)
     }
-    self.put(draft)
-  }
-
-  /// Adds a readcap to a directory, and replaces readcaps for the same principal and key. Readcaps for the principal's
-  /// former keys stay until they are revoked, which also gives the directory a new key.
-  mutating func add(_ readcap: Readcap, to directory: FileID) async throws(FilesystemError) {
-    var draft = try await self.draft(directory)
-    guard var attributes = draft.currentAttributes else { throw .dataLoss(directory, .record) }
-    attributes.readcaps.removeAll { $0.principal == readcap.principal && $0.recipientKeyID == readcap.recipientKeyID }
-    // Refuse a readcap with a former key: its principal could not read data that is encrypted from now on.
-    guard draft.currentContent?.keyEpoch == readcap.epoch else { throw .keyOutdated(directory) }
-    guard attributes.readcaps.count < RecordLimits.readcapsMax else { throw .limitReached("readcaps") }
-    attributes.readcaps.append(readcap)
-    draft.change(attributes, at: self.time, actingFor: self.actingFor)
-    self.put(draft)
+    edit.put(draft)
   }
 }
 

@@ -8,58 +8,25 @@ internal import Support
 ///
 /// A record among the cluster's tasks says that there is a trash. Without that record, no check runs.
 package struct TrashKeeper: Sendable {
-  final class State: Sendable {
+  final class State: TrashObserver {
     fileprivate let changeFlag: TrashChangeFlag = TrashChangeFlag()
     let roomSearches: RoomSearches = RoomSearches()
     let fullDisk: FullDiskMonitor = FullDiskMonitor()
     let earlyDeletions: EarlyDeletionLog = EarlyDeletionLog()
+
+    func didRegisterTrash() { self.changeFlag.noteChange() }
+
+    func didChangeItems() {
+      self.roomSearches.forgetFailures()
+      self.changeFlag.noteChange()
+    }
   }
 
   let filesystem: Filesystem
   let state: State
 
+  var ledger: TrashLedger { TrashLedger(filesystem: self.filesystem, observer: self.state) }
   private var member: SectorCluster? { self.filesystem.member }
-  private var nowSeconds: Int64 { self.filesystem.now() / 1_000_000_000 }
-
-  /// Tells the leader that there is a trash to look after.
-  func register() async throws(FilesystemError) {
-    _ = try await self.filesystem.requireMember()
-    if self.record != nil { return }
-    let record = ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
-    try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
-    self.state.changeFlag.noteChange()
-  }
-
-  /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
-  func requestScan() async {
-    self.state.roomSearches.forgetFailures()
-    self.state.changeFlag.noteChange()
-    guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
-    await self.reportChange()
-  }
-
-  /// Asks the leader to check the trash. Unlike ``register()``, this works in a gateway.
-  func reportChange() async {
-    // If this fails, the leader still checks a registered trash once an hour.
-    try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
-  }
-
-  /// Whether another member has changed the trash since the leader last checked it.
-  private var hasChangeReport: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.changeID] != nil }
-
-  /// The cluster's trash record; nil if there was never any trash.
-  var record: ClusterTrashRecord? {
-    guard let bytes = try? self.member?.tasks.all()[ClusterTrashRecord.id] else { return nil }
-    // The record of a newer release cannot be read. Count again.
-    return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
-  }
-
-  /// The removal time for an item removed now, in milliseconds since 1970 UTC. It is never before the leader's last
-  /// check. Otherwise, with a slow clock on this process, the item would appear older than it is.
-  var timestamp: Int64 { max(self.filesystem.now() / 1_000_000, (self.record?.clock.lastScanTime ?? 0) * 1_000) }
-
-  /// The number and size of the items in the trash of this process's cluster, at the last count.
-  var usage: (itemCount: UInt64, byteCount: UInt64) { self.record.map { ($0.itemCount, $0.byteCount) } ?? (0, 0) }
 
   /// Counts the items in the trash, and deletes expired ones.
   ///
@@ -67,9 +34,9 @@ package struct TrashKeeper: Sendable {
   /// - Returns: the findings; nil if nothing was checked, because there is no trash, this process does not lead, or the
   ///   cluster accepts no changes.
   func scan(elapsed elapsedSeconds: Int64?) async throws(FilesystemError) -> TrashScan? {
-    guard let member, member.isLeading, member.freeze == .open, var record = self.record else { return nil }
-    record.clock.recordCheck(at: self.nowSeconds, elapsed: elapsedSeconds)
-    if self.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
+    guard let member, member.isLeading, member.freeze == .open, var record = self.ledger.record else { return nil }
+    record.clock.recordCheck(at: self.ledger.nowSeconds, elapsed: elapsedSeconds)
+    if self.ledger.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
     self.state.changeFlag.forgetChanges()
     var scan = TrashScan(self.filesystem, record.clock, visiting: try? await MarkedDirectories(member.store))
     try await scan.countAndPurge()
@@ -103,14 +70,14 @@ package struct TrashKeeper: Sendable {
         return self.isScanDue(after: former) || self.state.fullDisk.hasUnhandledRefusals(of: member)
       }
       moment = self.member?.stateRevision
-      if self.member?.isLeading == true, self.hasChangeReport { try? await self.register() }
-      guard let member, member.isLeading, self.record != nil else {
+      if self.member?.isLeading == true, self.ledger.hasChangeReport { try? await self.ledger.register() }
+      guard let member, member.isLeading, self.ledger.record != nil else {
         if let member { self.state.fullDisk.noteRefusalsHandled(of: member) }
         last = nil
         continue
       }
       await RoomMaker(keeper: self, member: member).makeRoomForUnknownWriters()
-      if self.hasChangeReport { self.state.changeFlag.noteChange() }
+      if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
       if let last, !self.isScanDue(after: last) { continue }
       let begin = ContinuousClock.now
       if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,

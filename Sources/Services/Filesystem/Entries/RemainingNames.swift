@@ -32,7 +32,7 @@ struct RemainingNames {
         guard let otherWay = try await self.way(to: other) else { continue }
         let left = Filesystem.unsharedAncestors(way, for: otherWay)
         let isBehindCompromisedKey = steps?.suffix(left.count).contains(where: \.isCompromised) ?? true
-        let losesReaders = try await edit.losesKeyHolders(from: way, to: otherWay)
+        let losesReaders = try await KeyReaders.losesKeyHolders(from: way, to: otherWay, &edit)
         guard isCompromised || isBehindCompromisedKey || losesReaders,
           let otherSteps = try await self.steps(along: otherWay)
         else { continue }

@@ -72,7 +72,7 @@ struct TrashDeleter: Sendable {
     _ entries: [DirectoryEntry], from directory: InodeState
   ) async throws(FilesystemError) -> Bool {
     var edit = Edit(self.filesystem, caller: .principal(self.filesystem.identity.path))
-    return try await edit.removeNames(entries, from: directory)
+    return try await EntryRemoval.removeNames(entries, from: directory, &edit)
   }
 
   /// Renames a removed directory; false if it no longer has its name.
@@ -85,7 +85,7 @@ struct TrashDeleter: Sendable {
       guard let present = try await edit.entry(entry.name, in: directory), present.fileID == entry.fileID else {
         return false
       }
-      try await edit.renameIntoTrash(present, in: directory, as: name)
+      try await TrashEntries.renameIntoTrash(present, in: directory, as: name, &edit)
       return try await self.filesystem.commit(&edit) == nil ? nil : true
     }
   }

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Sectors
+
+/// Learns of this process's changes to the trash.
+protocol TrashObserver: AnyObject, Sendable {
+  /// The cluster has a trash from now on.
+  func didRegisterTrash()
+  /// Items were added, restored or deleted.
+  func didChangeItems()
+}
+
+/// Reads the cluster's record of its trash, and reports changes to the leader.
+struct TrashLedger: Sendable {
+  let filesystem: Filesystem
+  let observer: any TrashObserver
+
+  private var member: SectorCluster? { self.filesystem.member }
+  var nowSeconds: Int64 { self.filesystem.now() / 1_000_000_000 }
+
+  /// Tells the leader that there is a trash to look after.
+  func register() async throws(FilesystemError) {
+    _ = try await self.filesystem.requireMember()
+    if self.record != nil { return }
+    let record = ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
+    try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
+    self.observer.didRegisterTrash()
+  }
+
+  /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
+  func requestScan() async {
+    self.observer.didChangeItems()
+    guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
+    await self.reportChange()
+  }
+
+  /// Asks the leader to check the trash. Unlike ``register()``, this works in a gateway.
+  func reportChange() async {
+    // If this fails, the leader still checks a registered trash once an hour.
+    try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
+  }
+
+  /// Whether another member has changed the trash since the leader last checked it.
+  var hasChangeReport: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.changeID] != nil }
+
+  /// The cluster's trash record; nil if there was never any trash.
+  var record: ClusterTrashRecord? {
+    guard let bytes = try? self.member?.tasks.all()[ClusterTrashRecord.id] else { return nil }
+    // The record of a newer release cannot be read. Count again.
+    return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
+  }
+
+  /// The removal time for an item removed now, in milliseconds since 1970 UTC. It is never before the leader's last
+  /// check. Otherwise, with a slow clock on this process, the item would appear older than it is.
+  var timestamp: Int64 { max(self.filesystem.now() / 1_000_000, (self.record?.clock.lastScanTime ?? 0) * 1_000) }
+
+  /// The number and size of the items in the trash of this process's cluster, at the last count.
+  var usage: (itemCount: UInt64, byteCount: UInt64) { self.record.map { ($0.itemCount, $0.byteCount) } ?? (0, 0) }
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Trust
+
+/// A copy for the trash, written as an upload without a name.
+struct UploadedCopy: TrashCopy {
+  let original: FileID
+  let contentVersion: Version
+  private let upload: Upload
+  private let content: FileContentIO.ChangedContent
+
+  static func make(
+    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ trash: Trash,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> UploadedCopy {
+    let (filesystem, uploads) = (trash.filesystem, Uploads(core: trash.filesystem, trash: trash))
+    let state = try await filesystem.state(of: entry)
+    guard let known = try await filesystem.newestVersion(state),
+      var reader = try await FileReader.pinning(known, state, in: filesystem),
+      var upload = try await uploads.beginNamelessUpload(like: entry.name, in: directory, request)
+    else { throw .keyOutdated(entry.fileID) }
+    upload.modificationTime = reader.info.modified
+    upload.announcedByteCount = reader.info.size
+    upload.isOptionalOwnItem = isOptional && known.record.attributes.part.rules.owner == request.caller.path
+    do throws(FilesystemError) {
+      var offset: UInt64 = 0
+      while offset < reader.info.size {
+        let bytes = try await reader.read(offset: offset, count: FileReads.readByteCountMax)
+        guard !bytes.isEmpty else { throw .contended }
+        try await upload.append(bytes)
+        offset += UInt64(bytes.count)
+      }
+      let content = try await upload.completeContentForSharedCommit()
+      return UploadedCopy(
+        original: entry.fileID, contentVersion: known.record.content.part.plainVersion, upload: upload,
+        content: content)
+    } catch {
+      await upload.abandon()
+      throw error.isConflict ? .keyOutdated(entry.fileID) : error
+    }
+  }
+
+  func insert(
+    as name: TrashName, copying entry: DirectoryEntry, _ edit: inout Edit
+  ) async throws(FilesystemError) -> DirectoryEntry {
+    let component = try await TrashEntries.requireFree(name, in: self.upload.parent, &edit)
+    let rules = try await edit.attributes(of: entry.fileID).rules
+    let values = try await UploadNaming.preservedExtendedAttributes(of: entry, &edit)
+    return try await UploadNaming.insertUploadedFile(
+      self.upload, as: component, change: self.content, rules, values, &edit)
+  }
+
+  func deleteUnlessNamed() async { await self.upload.abandon() }
+}
