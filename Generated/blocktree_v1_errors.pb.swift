@@ -308,13 +308,13 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// FAILED_PRECONDITION: a change of a share, a rename or a link breaks a rule of shared folders. Nothing was done. The
   /// message names a remedy. Metadata: "file", if the caller may see the file concerned: its path, beginning with the
   /// name of the moved or shared item; and "cause":
-  /// - CONSENT: another owner's file would come under a new manager. Metadata "owner", if the caller may see the file.
-  /// - SHARED_FOLDER: only a share's manager may bring another shared folder into it.
+  /// - CONSENT: another owner's file would enter a share. Metadata "owner", if the caller may see the file.
+  /// - SHARED_FOLDER: only a share's manager may move this shared folder into it, or out of it.
   /// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
   /// - UNCHECKED: the folder contains credentials, or a directory that is delegated or cut off.
   /// - SIZE: the folder contains too many files or directories to check them.
   /// - NOT_A_PERSON: the path in the metadata "person" is unknown, or belongs to a process or a device.
-  /// - MANAGER: the manager cannot be removed, or be made a reader.
+  /// - MANAGER: the manager cannot be made a reader, and only the owner of the root directory can replace the manager.
   /// - NOT_SHARED: the directory is not a shared folder.
   /// - ROOT: the root directory cannot be shared.
   /// - GRANT: a grant without a key has no effect on a directory in a share.

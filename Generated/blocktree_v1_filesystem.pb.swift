@@ -4096,10 +4096,12 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   /// People to add, or whose role changes; at most 256. Makes the share if necessary, with the caller as its manager.
   public var add: [Blocktree_V1_ShareMember] = []
 
-  /// The paths of people to remove; at most 256. The folder stays shared, even without members.
+  /// The paths of people to remove; at most 256. The folder stays shared, even without members. The owner of the root
+  /// directory can remove another manager, and then becomes the manager.
   public var remove: [String] = []
 
-  /// Whether to end the share. Owners and modes then decide again, or the share around the folder.
+  /// Whether to end the share. Owners and modes then decide again, or the share around the folder. Without a share
+  /// around it, a folder that may contain other people's files becomes an automatic share of the caller instead.
   public var end: Bool = false
 
   /// Makes retries safe.
@@ -4111,6 +4113,10 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   public var hasOperation: Bool {self._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
+
+  /// Whether the only person in `add`, a writer, becomes the manager. The former manager stays as a writer. Only for the
+  /// owner of the root directory. Earlier releases ignore this, so check the answer.
+  public var asManager: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -9511,7 +9517,7 @@ nonisolated extension Blocktree_V1_CutOffResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ChangeShareRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ChangeShareRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}add\0\u{1}remove\0\u{1}end\0\u{1}operation\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}add\0\u{1}remove\0\u{1}end\0\u{1}operation\0\u{3}as_manager\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -9524,6 +9530,7 @@ nonisolated extension Blocktree_V1_ChangeShareRequest: SwiftProtobuf.Message, Sw
       case 3: try { try decoder.decodeRepeatedStringField(value: &self.remove) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.end) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.asManager) }()
       default: break
       }
     }
@@ -9549,6 +9556,9 @@ nonisolated extension Blocktree_V1_ChangeShareRequest: SwiftProtobuf.Message, Sw
     try { if let v = self._operation {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
+    if self.asManager != false {
+      try visitor.visitSingularBoolField(value: self.asManager, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -9558,6 +9568,7 @@ nonisolated extension Blocktree_V1_ChangeShareRequest: SwiftProtobuf.Message, Sw
     if lhs.remove != rhs.remove {return false}
     if lhs.end != rhs.end {return false}
     if lhs._operation != rhs._operation {return false}
+    if lhs.asManager != rhs.asManager {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -255,11 +255,15 @@ public nonisolated struct Blocktree_V1_Share: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the person who made the share. The manager may write, and chooses the members.
+  /// The path of the person who chooses the members, at first the one who made the share. The manager may write.
   public var manager: String = String()
 
   /// The other people, at most 256.
   public var members: [Blocktree_V1_ShareMember] = []
+
+  /// Whether the share only keeps other people's files closed, after the folder left a share or its share was ended. It
+  /// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
+  public var isAutomatic: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -600,7 +604,7 @@ nonisolated extension Blocktree_V1_AccessEntry: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".Share"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}manager\0\u{1}members\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}manager\0\u{1}members\0\u{3}is_automatic\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -610,6 +614,7 @@ nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.manager) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isAutomatic) }()
       default: break
       }
     }
@@ -622,12 +627,16 @@ nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._
     if !self.members.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 2)
     }
+    if self.isAutomatic != false {
+      try visitor.visitSingularBoolField(value: self.isAutomatic, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_Share, rhs: Blocktree_V1_Share) -> Bool {
     if lhs.manager != rhs.manager {return false}
     if lhs.members != rhs.members {return false}
+    if lhs.isAutomatic != rhs.isAutomatic {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

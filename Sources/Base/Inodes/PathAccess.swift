@@ -11,6 +11,13 @@ package protocol AccessAttributes {
   var readcapHolders: [TreePath] { get }
 }
 
+extension AccessAttributes {
+  /// The principal who may remove or rename the file in a sticky directory, besides the directory's owner.
+  package var ownerInStickyDirectory: TreePath {
+    self.share.flatMap { $0.isAutomatic ? $0.manager : nil } ?? self.rules.owner
+  }
+}
+
 extension AttributesPart: AccessAttributes {
   package var readcapHolders: [TreePath] { self.readcaps.map(\.principal) }
 }

@@ -25,13 +25,16 @@ package struct Share: Hashable, Sendable {
 
   package static let membersMax: Int = 256
 
-  /// The person who made the share.
+  /// The person who chooses the members.
   package var manager: TreePath
   package var members: [Member]
+  /// Whether the share only keeps other people's files closed outside their former share. It dissolves in another one.
+  package var isAutomatic: Bool
 
-  package init(manager: TreePath, members: [Member] = []) {
+  package init(manager: TreePath, members: [Member] = [], isAutomatic: Bool = false) {
     self.manager = manager
     self.members = members
+    self.isAutomatic = isAutomatic
   }
 
   /// Nil for outsiders, which include all processes.
@@ -42,9 +45,11 @@ package struct Share: Hashable, Sendable {
     return self.members.first { $0.person == person }.map { $0.mayWrite ? .writer : .reader }
   }
 
+  package func hasWriter(_ person: TreePath) -> Bool { self.role(of: .principal(person)) ?? .reader >= .writer }
+
   package init(_ message: Blocktree_V1_Share) throws(RecordError) {
     guard message.members.count <= Self.membersMax else { throw .tooLarge("share") }
-    self.init(manager: try TreePath(field: "share.manager", message.manager))
+    self.init(manager: try TreePath(field: "share.manager", message.manager), isAutomatic: message.isAutomatic)
     for member in message.members {
       self.members.append(Member(try TreePath(field: "share.members", member.person), mayWrite: member.mayWrite))
     }
@@ -53,6 +58,7 @@ package struct Share: Hashable, Sendable {
   package var message: Blocktree_V1_Share {
     .with {
       $0.manager = self.manager.description
+      $0.isAutomatic = self.isAutomatic
       $0.members = self.members.map { member in
         .with { ($0.person, $0.mayWrite) = (member.person.description, member.mayWrite) }
       }

@@ -18,10 +18,13 @@ public struct FolderShare: Hashable, Sendable {
     }
   }
 
-  /// The person who made the share. The manager may write, and chooses the members.
+  /// The person who chooses the members. The manager may write.
   public var manager: String
   /// The other people.
   public var members: [Member]
+  /// Whether the share only keeps other people's files closed outside their former share. It dissolves when its manager
+  /// moves it into another share, and becomes an ordinary share when it gets members.
+  public var isAutomatic: Bool = false
 
   public init(manager: String, members: [Member]) {
     self.manager = manager
@@ -31,13 +34,24 @@ public struct FolderShare: Hashable, Sendable {
   package init(_ message: Blocktree_V1_Share) {
     self.init(
       manager: message.manager, members: message.members.map { Member(person: $0.person, mayWrite: $0.mayWrite) })
+    self.isAutomatic = message.isAutomatic
   }
 
   package var message: Blocktree_V1_Share {
     .with {
       $0.manager = self.manager
+      $0.isAutomatic = self.isAutomatic
       $0.members = self.members.map { member in .with { ($0.person, $0.mayWrite) = (member.person, member.mayWrite) } }
     }
+  }
+}
+
+extension FileInfo {
+  /// A clause for the user if this folder is an automatic share.
+  package var automaticShareNote: String? {
+    guard let share = self.share, share.isAutomatic else { return nil }
+    return "this folder may contain other people's files, so it is an automatic share for \(share.manager) alone; "
+      + "to open it, use 'btrpc share add', or move it into a shared folder"
   }
 }
 
