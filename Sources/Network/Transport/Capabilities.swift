@@ -20,9 +20,11 @@ package struct Capabilities: OptionSet, Sendable {
   package static let sharing: Capabilities = Capabilities(rawValue: 1 << 1)
   /// The process has the calls `Upload` and `CancelUpload`.
   package static let resumableUploads: Capabilities = Capabilities(rawValue: 1 << 2)
+  /// The process supports format level 4.
+  package static let frozenItems: Capabilities = Capabilities(rawValue: 1 << 3)
 
   /// The capabilities of a process of this release.
-  package static let current: Capabilities = [.replaceUnchanged, .sharing, .resumableUploads]
+  package static let current: Capabilities = [.replaceUnchanged, .sharing, .resumableUploads, .frozenItems]
 }
 
 /// The capabilities of a connection's client, which arrive after the handshake.

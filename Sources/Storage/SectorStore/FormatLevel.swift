@@ -15,6 +15,8 @@ package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   case largeDirectories = 2
   /// Results of operations have a digest of their request.
   case requestDigests = 3
+  /// Records of items in the trash have a mark that freezes them.
+  case frozenItems = 4
 
   /// The first level that allows limits on space.
   package static let quotas = FormatLevel.largeDirectories
@@ -23,7 +25,7 @@ package enum FormatLevel: UInt32, CaseIterable, Comparable, Sendable {
   package static let leases = FormatLevel.largeDirectories
 
   /// The highest level that this release supports.
-  package static let newest = FormatLevel.requestDigests
+  package static let newest = FormatLevel.frozenItems
 
   /// The highest level that another process supports, or ``newest`` if this release does not know that level.
   ///

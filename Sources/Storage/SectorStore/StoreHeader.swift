@@ -13,8 +13,10 @@ struct StoreHeader: Equatable {
     case largeDirectories = 3
     /// The cluster has ``FormatLevel/requestDigests``.
     case requestDigests = 4
+    /// The cluster has ``FormatLevel/frozenItems``.
+    case frozenItems = 5
 
-    static let newest = Format.requestDigests
+    static let newest = Format.frozenItems
 
     /// The format of a store. Releases that do not know the format refuse the store.
     init(level: FormatLevel, hasTruncations: Bool) {
@@ -23,6 +25,7 @@ struct StoreHeader: Equatable {
         case .first: hasTruncations ? .withTruncations : .plain
         case .largeDirectories: .largeDirectories
         case .requestDigests: .requestDigests
+        case .frozenItems: .frozenItems
         }
     }
 

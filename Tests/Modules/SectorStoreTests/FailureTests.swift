@@ -211,8 +211,8 @@ struct FailureTests {
     let header = bench.disk.bytes(path)
     bench.disk.flip(path, at: header.count - 3)
     #expect(throws: StoreError.damaged(.header)) { try open() }
-    bench.disk.overwrite(path, at: 0, with: Array("blocktree-store 5".utf8))
-    #expect(throws: StoreError.newerFormat(found: 5, supported: 4)) { try open() }
+    bench.disk.overwrite(path, at: 0, with: Array("blocktree-store 6".utf8))
+    #expect(throws: StoreError.newerFormat(found: 6, supported: 5)) { try open() }
     bench.disk.overwrite(path, at: 0, with: header)
     try open()
   }

@@ -26,10 +26,10 @@ struct FormatLevelTests {
       try await cluster.start(dead)
       try await cluster.settle()
       let raised = try await cluster.withClient { try await $0.cluster.raiseFormatLevel() }
-      #expect(raised == 3)
+      #expect(raised == 4)
       for member in cluster.members {
         try await eventually("each member keeps earlier releases from its store") {
-          try Self.storeFormat(member, of: cluster) == "blocktree-store 4"
+          try Self.storeFormat(member, of: cluster) == "blocktree-store 5"
         }
       }
       for member in cluster.members { await cluster.kill(member) }
@@ -38,12 +38,12 @@ struct FormatLevelTests {
       try await cluster.settle()
       try await cluster.expectAllApplied()
       for member in cluster.members {
-        #expect(try await cluster.status(of: member).formatLevel == 3)
+        #expect(try await cluster.status(of: member).formatLevel == 4)
       }
       try await eventually("the new member's store says it, too") {
-        try Self.storeFormat(new, of: cluster) == "blocktree-store 4"
+        try Self.storeFormat(new, of: cluster) == "blocktree-store 5"
       }
-      #expect(try await cluster.btrpc("cluster", "status").contains("format:      level 3"))
+      #expect(try await cluster.btrpc("cluster", "status").contains("format:      level 4"))
     }
   }
 }

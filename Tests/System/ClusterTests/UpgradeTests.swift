@@ -163,9 +163,7 @@ struct UpgradeTests {
     }
   }
 
-  @Test(
-    "the format level waits for all processes, and the former release refuses a store with the new one",
-    Self.needsReleaseBeforeLevel3)
+  @Test("the format level waits for all processes, and the former release refuses a store with the new one")
   func formatLevel() async throws {
     let former = try #require(ReleasePrograms.former)
     try await DaemonCluster.with(3, release: former) { cluster in
@@ -179,14 +177,14 @@ struct UpgradeTests {
       }
       try await Self.exchange(2, of: cluster, by: .present)
       try await cluster.settle()
-      #expect(try await cluster.withClient { try await $0.cluster.raiseFormatLevel() } == 3)
+      #expect(try await cluster.withClient { try await $0.cluster.raiseFormatLevel() } == 4)
       // The answer needs only a majority. A leader has applied the whole log, so its store has the new level.
       try await cluster.transferLeadership(to: 2)
       try await cluster.settle()
       try await cluster.stop(2)
       cluster.use(former)
       await #expect(throws: (any Error).self) { try await cluster.start(2) }
-      #expect(cluster.logText(2).contains("has format 4"))
+      #expect(cluster.logText(2).contains("has format 5"))
       cluster.use(.present)
       try await cluster.start(2)
       try await cluster.settle()

@@ -7,9 +7,9 @@ internal import Trust
 
 /// Recognises processes of earlier releases, even while they wait for a store and answer no call.
 package enum ReleaseProbe {
-  /// Whether a process is older than release 1.1, the first with format level 3. Nil if it cannot be dialled.
-  package static func predatesSharing(
-    _ process: String, at addresses: [String], of profile: Profile, within limit: Duration
+  /// Whether a process is too old for a format level; lower levels count as 3. Nil if it cannot be dialled.
+  package static func predates(
+    formatLevel: UInt32, _ process: String, at addresses: [String], of profile: Profile, within limit: Duration
   ) async -> Bool? {
     // A process without a store closes the connections of people, but not anonymous ones.
     guard let path = try? TreePath(parsing: process),
@@ -25,7 +25,9 @@ package enum ReleaseProbe {
         }
       }
       defer { tasks.cancelAll() }
-      for await case let capabilities? in tasks { return !capabilities.contains(.sharing) }
+      for await case let capabilities? in tasks {
+        return !capabilities.contains(formatLevel > 3 ? .frozenItems : .sharing)
+      }
       return nil
     }
   }

@@ -109,9 +109,10 @@ struct GenerationClaim: Sendable {
           member: SectorCluster.SigningMember(credential: identity.credential, key: identity.keys.signing),
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
-        // Shared folders need this level in every cluster of the domain.
-        if FormatLevel(supportedByOther: above.formatLevel) >= .shares || above.allowsSharing {
-          try await cluster.formatLevels.raiseAsOnlyMember(to: .shares)
+        // Shared folders need their level in every cluster of the domain.
+        let level: FormatLevel = FormatLevel(supportedByOther: above.formatLevel)
+        if level >= .shares || above.allowsSharing {
+          try await cluster.formatLevels.raiseAsOnlyMember(to: max(level, .shares))
         }
         if above.allowsSharing { try await cluster.sharing.allowSharing() }
         try await cluster.quotas.inheritQuotas(limits ?? [])

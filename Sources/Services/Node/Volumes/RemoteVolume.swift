@@ -27,14 +27,15 @@ final class RemoteVolume: Volume {
   static let readByteCountMax = 4 << 20
   /// The maximum number of records that are cached for ``possiblyStaleRecord(_:)``.
   private static let cachedRecordsMax = 1_024
+  private static let formatLevelLifetime: Duration = .seconds(10)
 
   let cluster: RemoteCluster
   let sectorSize: Int
   private let signers: SignerCache
   private let signatures: SignatureCache
   private let cachedRecords = Mutex<[FileID: InodeRecord]>([:])
-  /// Whether the cluster has the highest format level that this release knows.
-  private let hasNewestFormatLevel = Atomic(false)
+  /// The cluster's format level if it allows shares, and when it was last requested.
+  private let cachedFormatLevel: Mutex<(level: FormatLevel, time: ContinuousClock.Instant)?> = Mutex(nil)
   /// Ids for the commits that complete no operation of a caller.
   let operationIDs = OperationIDs()
 
@@ -73,9 +74,15 @@ final class RemoteVolume: Volume {
 
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel {
     // The level never falls. So once the cluster has the highest one, do not ask again.
-    if self.hasNewestFormatLevel.load(ordering: .relaxed) { return .newest }
-    let level = FormatLevel(supportedByOther: try await self.status().formatLevel)
-    if level == .newest { self.hasNewestFormatLevel.store(true, ordering: .relaxed) }
+    let cached: (level: FormatLevel, time: ContinuousClock.Instant)? = self.cachedFormatLevel.withLock { $0 }
+    if let cached, cached.level == .newest || .now < cached.time + Self.formatLevelLifetime { return cached.level }
+    var level: FormatLevel
+    do throws(SectorError) { level = FormatLevel(supportedByOther: try await self.status().formatLevel) } catch {
+      guard let cached else { throw error }
+      level = cached.level
+    }
+    // A lower level makes calls fail, so its end must be noticed at once.
+    if level >= .shares { self.cachedFormatLevel.withLock { $0 = (level, .now) } }
     return level
   }
 

@@ -19,7 +19,9 @@ package struct OutdatedProcess: Sendable {
         for process in facts.processes where process.directory == cluster.directory {
           guard case .failure(.other) = process.answer, process.services.contains("sector") else { continue }
           tasks.addTask {
-            await ReleaseProbe.predatesSharing(process.name, at: process.addresses, of: profile, within: limit) == true
+            await ReleaseProbe.predates(
+              formatLevel: cluster.view.formatLevel, process.name, at: process.addresses, of: profile, within: limit)
+              == true
               ? OutdatedProcess(process: process.name, formatLevel: cluster.view.formatLevel) : nil
           }
         }
