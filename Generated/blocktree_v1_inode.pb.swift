@@ -529,6 +529,13 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   /// Clears the value of `share`. Subsequent reads from it will return its default value.
   public mutating func clearShare() {_uniqueStorage()._share = nil}
 
+  /// For the root directory, after the recovery of its owner: the key id of the only authority, besides the root key,
+  /// whose new credentials are accepted. 32 bytes; empty to accept all. Earlier releases ignore it, and may drop it.
+  public var soleAuthority: Data {
+    get {_storage._soleAuthority}
+    set {_uniqueStorage()._soleAuthority = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -580,7 +587,7 @@ public nonisolated struct Blocktree_V1_ExtendedAttribute: Sendable {
   // methods supported on all messages.
 
   /// The name: "user." and at least one more byte, at most 255 bytes in all, without zero bytes. Records also contain
-  /// "blocktree.unix", for UnixAttributes, and "blocktree.trash", for TrashRule.
+  /// "blocktree.unix", for UnixAttributes, "blocktree.trash", for TrashRule, and "blocktree.kept", for KeptNotes.
   public var name: String = String()
 
   /// The value. May be empty.
@@ -678,6 +685,47 @@ public nonisolated struct Blocktree_V1_TrashRule: Sendable {
   fileprivate var _keptSeconds: UInt32? = nil
 }
 
+/// Says who could use an inode's names when they went to the trash.
+///
+/// Records store this message as the extended attribute "blocktree.kept". The calls for extended attributes neither
+/// return nor change it. Earlier releases preserve it.
+public nonisolated struct Blocktree_V1_KeptNotes: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// At most 16 notes, the oldest first. Notes for names that no longer exist have no effect.
+  public var notes: [Blocktree_V1_KeptNote] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// The rights for one item at the time when it went to the trash.
+public nonisolated struct Blocktree_V1_KeptNote: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The NUMBER in the item's name, ".trash-TIME-SECONDS-NUMBER-NAME".
+  public var number: UInt32 = 0
+
+  /// The permissions mean: write, could restore the item; read, could read it; execute, could pass all directories
+  /// above it. A principal without an entry counts as its innermost group that has one.
+  public var people: [Blocktree_V1_AccessEntry] = []
+
+  /// Whether the item was a shared folder, or in one.
+  public var wasShared: Bool = false
+
+  /// Whether the inode had other names.
+  public var hadOtherNames: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 /// The key of an inode, sealed to a principal's key-agreement key with HPKE (RFC 9180).
 public nonisolated struct Blocktree_V1_Readcap: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -754,6 +802,29 @@ public nonisolated struct Blocktree_V1_LinksPart: @unchecked Sendable {
   public var actingFor: String {
     get {_storage._actingFor}
     set {_uniqueStorage()._actingFor = newValue}
+  }
+
+  /// From format level 4: whether the inode's only name is in the trash. Only a filesystem service may set or clear
+  /// this, change the inode, or change inodes that have all their names below it.
+  public var frozen: Bool {
+    get {_storage._frozen}
+    set {_uniqueStorage()._frozen = newValue}
+  }
+
+  /// The last time when the inode, with everything below it, was in a share and lost a name, or when its own share
+  /// ended. An inode that leaves a directory takes over later times from the directories above. In nanoseconds since
+  /// 1970 UTC; 0 for never. Older values of `OpenFileRequest.proof` are void. Earlier releases ignore and drop it.
+  public var lastSharedNs: Int64 {
+    get {_storage._lastSharedNs}
+    set {_uniqueStorage()._lastSharedNs = newValue}
+  }
+
+  /// Identifies a file across saves, for links for outsiders: about the time of its first save, in nanoseconds since
+  /// 1970 UTC. Negated if an earlier release made that save. Files and directories get a new value in the trash. 0 for
+  /// other directories. Earlier releases ignore and drop it.
+  public var lineage: Int64 {
+    get {_storage._lineage}
+    set {_uniqueStorage()._lineage = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1205,7 +1276,7 @@ nonisolated extension Blocktree_V1_SealedEpochKey: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AttributesPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0\u{1}share\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0\u{1}share\0\u{4}\u{a}sole_authority\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -1228,6 +1299,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
     var _accessed: Blocktree_V1_FileTime? = nil
     var _modified: Blocktree_V1_FileTime? = nil
     var _share: Blocktree_V1_Share? = nil
+    var _soleAuthority: Data = Data()
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1258,6 +1330,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       _accessed = source._accessed
       _modified = source._modified
       _share = source._share
+      _soleAuthority = source._soleAuthority
     }
   }
 
@@ -1296,6 +1369,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         case 18: try { try decoder.decodeSingularMessageField(value: &_storage._accessed) }()
         case 19: try { try decoder.decodeSingularMessageField(value: &_storage._modified) }()
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
+        case 30: try { try decoder.decodeSingularBytesField(value: &_storage._soleAuthority) }()
         default: break
         }
       }
@@ -1368,6 +1442,9 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       try { if let v = _storage._share {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
       } }()
+      if !_storage._soleAuthority.isEmpty {
+        try visitor.visitSingularBytesField(value: _storage._soleAuthority, fieldNumber: 30)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1397,6 +1474,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         if _storage._accessed != rhs_storage._accessed {return false}
         if _storage._modified != rhs_storage._modified {return false}
         if _storage._share != rhs_storage._share {return false}
+        if _storage._soleAuthority != rhs_storage._soleAuthority {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -1583,6 +1661,81 @@ nonisolated extension Blocktree_V1_TrashRule: SwiftProtobuf.Message, SwiftProtob
   }
 }
 
+nonisolated extension Blocktree_V1_KeptNotes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".KeptNotes"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}notes\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.notes) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.notes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.notes, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_KeptNotes, rhs: Blocktree_V1_KeptNotes) -> Bool {
+    if lhs.notes != rhs.notes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_KeptNote: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".KeptNote"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}people\0\u{3}was_shared\0\u{3}had_other_names\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.number) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.people) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.wasShared) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.hadOtherNames) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.number != 0 {
+      try visitor.visitSingularUInt32Field(value: self.number, fieldNumber: 1)
+    }
+    if !self.people.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.people, fieldNumber: 2)
+    }
+    if self.wasShared != false {
+      try visitor.visitSingularBoolField(value: self.wasShared, fieldNumber: 3)
+    }
+    if self.hadOtherNames != false {
+      try visitor.visitSingularBoolField(value: self.hadOtherNames, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_KeptNote, rhs: Blocktree_V1_KeptNote) -> Bool {
+    if lhs.number != rhs.number {return false}
+    if lhs.people != rhs.people {return false}
+    if lhs.wasShared != rhs.wasShared {return false}
+    if lhs.hadOtherNames != rhs.hadOtherNames {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Blocktree_V1_Readcap: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".Readcap"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}principal\0\u{3}key_id\0\u{1}epoch\0\u{3}sealed_key\0\u{3}agreement_key\0")
@@ -1635,7 +1788,7 @@ nonisolated extension Blocktree_V1_Readcap: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".LinksPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}count\0\u{1}parents\0\u{1}pending\0\u{3}acting_for\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}count\0\u{1}parents\0\u{1}pending\0\u{3}acting_for\0\u{1}frozen\0\u{4}\u{7}last_shared_ns\0\u{1}lineage\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -1644,6 +1797,9 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
     var _parents: [Blocktree_V1_FileId] = []
     var _pending: Blocktree_V1_PendingMark? = nil
     var _actingFor: String = String()
+    var _frozen: Bool = false
+    var _lastSharedNs: Int64 = 0
+    var _lineage: Int64 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1660,6 +1816,9 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
       _parents = source._parents
       _pending = source._pending
       _actingFor = source._actingFor
+      _frozen = source._frozen
+      _lastSharedNs = source._lastSharedNs
+      _lineage = source._lineage
     }
   }
 
@@ -1684,6 +1843,9 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
         case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._parents) }()
         case 5: try { try decoder.decodeSingularMessageField(value: &_storage._pending) }()
         case 6: try { try decoder.decodeSingularStringField(value: &_storage._actingFor) }()
+        case 7: try { try decoder.decodeSingularBoolField(value: &_storage._frozen) }()
+        case 14: try { try decoder.decodeSingularSFixed64Field(value: &_storage._lastSharedNs) }()
+        case 15: try { try decoder.decodeSingularSFixed64Field(value: &_storage._lineage) }()
         default: break
         }
       }
@@ -1714,6 +1876,15 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
       if !_storage._actingFor.isEmpty {
         try visitor.visitSingularStringField(value: _storage._actingFor, fieldNumber: 6)
       }
+      if _storage._frozen != false {
+        try visitor.visitSingularBoolField(value: _storage._frozen, fieldNumber: 7)
+      }
+      if _storage._lastSharedNs != 0 {
+        try visitor.visitSingularSFixed64Field(value: _storage._lastSharedNs, fieldNumber: 14)
+      }
+      if _storage._lineage != 0 {
+        try visitor.visitSingularSFixed64Field(value: _storage._lineage, fieldNumber: 15)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1729,6 +1900,9 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
         if _storage._parents != rhs_storage._parents {return false}
         if _storage._pending != rhs_storage._pending {return false}
         if _storage._actingFor != rhs_storage._actingFor {return false}
+        if _storage._frozen != rhs_storage._frozen {return false}
+        if _storage._lastSharedNs != rhs_storage._lastSharedNs {return false}
+        if _storage._lineage != rhs_storage._lineage {return false}
         return true
       }
       if !storagesAreEqual {return false}

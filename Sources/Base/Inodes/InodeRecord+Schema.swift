@@ -256,6 +256,9 @@ extension AttributesPart: RecordPart {
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
     self.servedByGeneration = message.servedByGeneration == 0 ? nil : Generation(message.servedByGeneration)
     self.isCutOff = message.cutOff
+    if !message.soleAuthority.isEmpty {
+      self.soleAuthority = try Digest32(message.soleAuthority, field: "sole_authority")
+    }
     if message.hasShare {
       guard self.type == .directory else { throw .malformed("share") }
       self.share = try Share(message.share)
@@ -287,6 +290,7 @@ extension AttributesPart: RecordPart {
     message.actingFor = self.actingFor?.description ?? ""
     message.servedByGeneration = self.servedByGeneration?.rawValue ?? 0
     message.cutOff = self.isCutOff
+    if let soleAuthority { message.soleAuthority = soleAuthority.data }
     if let share { message.share = share.message }
     message.extendedAttributes = Data(self.extendedAttributes)
     return try message.encodedBody(field: "attributes")
@@ -304,6 +308,8 @@ extension LinksPart: RecordPart {
     for parent in message.parents { parents.append(try FileID(parent)) }
     try self.init(
       fileID: FileID(message.fileID), version: Version(message.version), count: message.count, parents: parents)
+    (self.lastShared, self.lineage) = (message.lastSharedNs, message.lineage)
+    self.isFrozen = message.frozen
     if message.hasPending {
       self.pending = try PendingMark(
         directory: FileID(message.pending.directory),
@@ -322,7 +328,9 @@ extension LinksPart: RecordPart {
     message.fileID = self.fileID.message
     message.version = self.version.rawValue
     message.count = self.count
+    message.frozen = self.isFrozen
     message.parents = self.parents.map(\.message)
+    (message.lastSharedNs, message.lineage) = (self.lastShared, self.lineage)
     if let pending = self.pending {
       message.pending = .with {
         $0.directory = pending.directory.message

@@ -113,6 +113,8 @@ package struct AttributesPart: Hashable, Sendable {
   package var servedByGeneration: Generation?
   /// Whether the key is in no directory entry, only in readcaps.
   package var isCutOff = false
+  /// For the root directory: the key id of the only authority that may issue new credentials; nil for all.
+  package var soleAuthority: Digest32?
   /// Sealed extended attributes.
   package var extendedAttributes: [UInt8] = []
 
@@ -157,6 +159,12 @@ package struct LinksPart: Hashable, Sendable {
   /// The directories that hold these names, once for each name.
   package var parents: [FileID]
   package var pending: PendingMark?
+  /// Whether the only name is in the trash, so that only filesystem services may change the inode and those below it.
+  package var isFrozen: Bool = false
+  /// When the inode was last known to be in a share that it may have left, in nanoseconds since 1970 UTC; 0 for never.
+  package var lastShared: Int64 = 0
+  /// Identifies a file across saves; 0 if unknown.
+  package var lineage: Int64 = 0
   package var actingFor: TreePath?
 
   package init(fileID: FileID, version: Version, count: UInt32, parents: [FileID]) {

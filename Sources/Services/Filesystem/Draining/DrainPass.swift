@@ -404,7 +404,8 @@ struct DrainPass: Sendable {
     content.version = 1
     content.actingFor = nil
     let attributes = await self.attributesResealingReadcaps(of: item, for: file, version: 1, content: 1)
-    let links = LinksPart(fileID: file, version: 1, count: 1, parents: [target.fileID])
+    var links = LinksPart(fileID: file, version: 1, count: 1, parents: [target.fileID])
+    links.lineage = item.record.links.part.lineage
     var draft = Edit.RecordDraft(new: file, content: content, attributes: attributes, links: links)
     draft.blocks = blocks
     if type == .credential { draft.credential = item.record.credential }
@@ -474,6 +475,10 @@ struct DrainPass: Sendable {
       if item.entry.type == .credential, draft.old?.credential != item.record.credential {
         draft.credential = item.record.credential
         isChanged = true
+      }
+      if var links = draft.currentLinks, links.lineage != item.record.links.part.lineage {
+        links.lineage = item.record.links.part.lineage
+        (draft, isChanged) = (draft.changing(links, actingFor: nil), true)
       }
       if isChanged { edit.put(draft) }
     }

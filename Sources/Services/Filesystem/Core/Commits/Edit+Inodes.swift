@@ -65,6 +65,13 @@ extension Edit {
     self.put(draft.changing(links, actingFor: self.actingFor))
   }
 
+  mutating func setFrozen(_ isFrozen: Bool, of file: FileID) async throws(FilesystemError) {
+    let draft: RecordDraft = try await self.draft(file)
+    guard var links = draft.currentLinks, links.isFrozen != isFrozen else { return }
+    links.isFrozen = isFrozen
+    self.put(draft.changing(links, actingFor: self.actingFor))
+  }
+
   /// Requires that a directory is empty, both now and when the edit is committed.
   mutating func requireEmpty(_ entry: DirectoryEntry) async throws(FilesystemError) {
     do throws(FilesystemError) { try await self.openDirectory(try await self.filesystem.state(of: entry)) } catch {

@@ -326,6 +326,7 @@ struct Edit: Sendable {
     links.parents.append(directory)
     links.count = UInt32(links.parents.count)
     links.pending = nil
+    links.isFrozen = false
     self.put(draft.changing(links, actingFor: self.actingFor))
   }
 

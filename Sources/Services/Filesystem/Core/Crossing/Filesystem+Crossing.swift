@@ -202,6 +202,7 @@ extension Filesystem {
     links.count = UInt32(links.parents.count)
     links.pending = nil
     links.actingFor = nil
+    if names.contains(where: { !$0.name.isInTrash }) { links.isFrozen = false }
     if links.count > 0 {
       guard try await self.makeStaleCommitsFail(directory, at: known.record.version) else { return .conflict }
       let updated = try await self.commit([Edit.RecordDraft(record).changing(links, actingFor: nil)])
