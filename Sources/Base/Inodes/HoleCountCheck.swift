@@ -21,11 +21,13 @@ package struct HoleCountCheck {
   /// - Parameters:
   ///   - sectors: the indexes of the sent sectors.
   ///   - storedNode: reads a node of the stored tree.
+  /// - Returns: whether the count follows from the stored one. If not, it may include stored sectors that have become
+  ///   holes in the tree.
   /// - Throws: `IntegrityError`, or any error of `storedNode`.
   package func run(
     sectors: some Sequence<UInt64>, storedNode: (TreeNodePosition) async throws -> [UInt8]?
-  ) async throws {
-    if self.new.knownHoleSectorCount == 0 { return }
+  ) async throws -> Bool {
+    if self.new.knownHoleSectorCount == 0 { return true }
     // A node of holes has a zero digest, and is not stored. It would take space that no quota counts.
     for (key, bytes) in self.sentNodes where bytes.allSatisfy({ $0 == 0 }) {
       throw IntegrityError.unreferenced(level: key.level, index: key.index)
@@ -40,6 +42,7 @@ package struct HoleCountCheck {
       if try sector >= tree.sectorCount || tree.leaf(at: sector).isHole { derivedCount += 1 }
     }
     if claimedCount < derivedCount { try await self.requireSectors(atMost: claimedCount, storedNode) }
+    return claimedCount >= derivedCount
   }
 
   private func requireSectors(

@@ -53,7 +53,7 @@ struct CommitIntegrityCheckTests {
       for count in [0, test.tree.knownHoleSectorCount, exact, exact + 1] where count <= test.model.count {
         step.new.knownHoleSectorCount = count
         let check = HoleCountCheck(from: step.old, to: step.new, nodes: step.nodes)
-        let accepted: Void? = try? await check.run(sectors: step.sectors.keys) { key in
+        let accepted: Bool? = try? await check.run(sectors: step.sectors.keys) { key in
           #expect(count > 0, "A file without holes needs no reads")
           return step.stored[key]
         }

@@ -386,9 +386,12 @@ extension SectorCluster {
       try CommitIntegrityCheck.check(
         from: old.record?.content.part, to: new, sectors: sectors, nodes: blocks.nodes, storedNode: { stored[$0] })
       if policy.isFilesystemService { return }
-      try await HoleCountCheck(from: old.record?.content.part, to: new, nodes: blocks.nodes).run(sectors: sectors.keys)
-      {
+      let holes: HoleCountCheck = HoleCountCheck(from: old.record?.content.part, to: new, nodes: blocks.nodes)
+      let isDerived: Bool = try await holes.run(sectors: sectors.keys) {
         if let node = stored[$0] { node } else { try await self.node($0, of: old, record.fileID) }
+      }
+      if !isDerived {
+        try await self.requireSectorsCounted(by: new, Set(sectors.keys), after: old.unfinished.last)
       }
     } catch {
       guard let error = error as? IntegrityError else { throw error as? SectorError ?? .internalFault("\(error)") }
@@ -399,6 +402,27 @@ extension SectorCluster {
         throw .conflict(record.fileID, current: current)
       }
       throw .integrity(record.fileID, error)
+    }
+  }
+
+  /// Requires that a direct writer's content counts all sectors on the disk. The store frees sectors only at the end of
+  /// a file, so a sector that becomes a hole in the tree must still count.
+  ///
+  /// - Parameter previous: the file's last commit in flight.
+  /// - Throws: `IntegrityError`; `SectorError`.
+  private func requireSectorsCounted(
+    by content: ContentPart, _ sentSectors: Set<UInt64>, after previous: InFlightInodes.Entry?
+  ) async throws {
+    guard self.log.store.hasQuotas else { return }
+    if let previous {
+      guard let pending = previous.pending else { throw SectorError.busy }
+      try await self.log.waitUntilDurable(pending)
+    }
+    let count: UInt64? = try await self.log.readFromDisk { store throws(StoreError) in
+      try store.sectorCount(of: content.fileID.inode.rawValue, before: content.sectorCount, adding: sentSectors)
+    }
+    guard let count, count + content.knownHoleSectorCount <= content.sectorCount else {
+      throw IntegrityError.shapeMismatch
     }
   }
 
