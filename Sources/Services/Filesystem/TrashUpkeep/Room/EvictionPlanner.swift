@@ -6,6 +6,8 @@ internal import Sectors
 internal import Trust
 
 /// Chooses items in the trash whose deletion is certain to end a shortage. Deletes nothing.
+///
+/// The quota of an owner covers folders that are closed to the writer. Their items do not make room below that quota.
 struct EvictionPlanner: Sendable {
   typealias Freed = [Shortage.Space: UInt64]
 
@@ -18,6 +20,8 @@ struct EvictionPlanner: Sendable {
   /// An inode in an item, and the directory of each name that it has there.
   private struct Names: Sendable {
     let inode: DeletableInode
+    /// Whether the writer may change the directories from the item's own one down to this inode.
+    var isRemovableByWriter: Bool = true
     var directories: [FileID] = []
   }
 
@@ -25,6 +29,7 @@ struct EvictionPlanner: Sendable {
   private struct LinkedFile: Sendable {
     var directories: [FileID] = []
     var items: [OldestTrashItems.Item] = []
+    var isRemovableByWriter: Bool = true
     /// The spaces for which a step counts the file already.
     var countedSpaces: Set<Shortage.Space> = []
   }
@@ -78,11 +83,13 @@ struct EvictionPlanner: Sendable {
   private mutating func add(_ item: OldestTrashItems.Item, _ contents: [FileID: Names]) async throws(FilesystemError) {
     let closed: Set<FileID> = try await self.maker.filesNotOpen(among: Array(contents.keys))
     var step = Step(items: [item])
+    let isRemovableByWriter: Bool = contents.values.allSatisfy(\.isRemovableByWriter)
     for (file, names) in contents where file.generation == self.maker.member.generation {
       var linked: LinkedFile = self.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
+      if !isRemovableByWriter { linked.isRemovableByWriter = false }
       let freed: Freed = try await self.freed(of: names.inode, linked.directories, isOpen: !closed.contains(file))
-        .filter { !linked.countedSpaces.contains($0.key) }
+        .filter { !linked.countedSpaces.contains($0.key) && (linked.isRemovableByWriter || !$0.key.isOwnerQuota) }
       if self.shortage.isReduced(by: freed) {
         step.freed.merge(freed) { UInt64(clamping: Int128($0) + Int128($1)) }
         step.items += linked.items
@@ -117,13 +124,17 @@ struct EvictionPlanner: Sendable {
   /// All inodes of an item; nil if the item must stay, is damaged, or cannot be examined in time.
   private mutating func contents(of item: OldestTrashItems.Item) async -> [FileID: Names]? {
     var contents: [FileID: Names] = [:]
-    let isDeletable = try? await self.collect(item.entry, in: item.directory.fileID, into: &contents, depth: 0)
+    let isDeletable = try? await self.collect(
+      item.entry, in: item.directory.fileID, item.writerAccess, into: &contents, depth: 0)
     return isDeletable == true ? contents : nil
   }
 
   /// Adds an entry with everything below it. Returns whether all of that may be deleted.
+  ///
+  /// - Parameter access: the writer's access in the directory; nil if the writer may not change it.
   private mutating func collect(
-    _ entry: DirectoryEntry, in directory: FileID, into contents: inout [FileID: Names], depth: Int
+    _ entry: DirectoryEntry, in directory: FileID, _ access: PathAccess?, into contents: inout [FileID: Names],
+    depth: Int
   ) async throws(FilesystemError) -> Bool {
     if self.request.protectedFiles.contains(entry.fileID) {
       self.hasSkippedProtectedItem = true
@@ -133,12 +144,21 @@ struct EvictionPlanner: Sendable {
       entry.type != .credential, let record = try await self.filesystem.newestRecord(entry.fileID)
     else { return false }
     contents[entry.fileID, default: Names(inode: DeletableInode(record))].directories.append(directory)
+    if access == nil { contents[entry.fileID]?.isRemovableByWriter = false }
     guard entry.type == .directory else { return true }
+    var inside: PathAccess?
+    if let access, let writer = self.request.writer,
+      access.permitsEntering(record.attributes.part, with: .write, for: .principal(writer))
+    {
+      inside = access.entering(record.attributes.part, for: .principal(writer))
+    }
     var scan = DirectoryScan(try await self.filesystem.state(of: entry))
     guard scan.directory.key != nil else { return false }
     while let page = try await self.filesystem.nextPage(of: &scan) {
       for child in page.entries {
-        guard try await self.collect(child, in: entry.fileID, into: &contents, depth: depth + 1) else { return false }
+        guard try await self.collect(child, in: entry.fileID, inside, into: &contents, depth: depth + 1) else {
+          return false
+        }
       }
     }
     return true

@@ -19,6 +19,8 @@ struct EvictionSearch: Sendable {
 
   static let depthMax: Int = TreePath.byteCountMax / 2
 
+  private var caller: CallerIdentity { self.writer.map { .principal($0) } ?? .anonymous }
+
   var hasAllOwnItems: Bool { self.writer == nil || !self.hasTimedOut && self.ownItems.retainsAllAddedItems }
 
   init(_ filesystem: Filesystem, for shortage: Shortage, writer: TreePath?, timeout: Duration) {
@@ -33,12 +35,20 @@ struct EvictionSearch: Sendable {
         self.roots.insert(self.filesystem.home.fileID)
       }
     }
+    // The writer's access matters only for the quota of an owner, and follows from the directories above.
+    var access: PathAccess = .unknown
+    if self.shortage.missing.keys.contains(where: \.isOwnerQuota) {
+      self.roots = [self.filesystem.home.fileID]
+      access = try await self.filesystem.accessAboveHome(for: self.caller)
+    }
     for root in self.roots.sorted() {
-      if let state = try await self.filesystem.locateInode(root)?.state { try await self.visit(state, depth: 0) }
+      guard let state = try await self.filesystem.locateInode(root)?.state else { continue }
+      try await self.visit(state, access, depth: 0)
     }
   }
 
-  private mutating func visit(_ directory: InodeState, depth: Int) async throws(FilesystemError) {
+  /// - Parameter access: the writer's access in the parent directory.
+  private mutating func visit(_ directory: InodeState, _ access: PathAccess, depth: Int) async throws(FilesystemError) {
     guard depth < Self.depthMax, directory.key != nil, let known = try await self.filesystem.newestVersion(directory),
       known.record.attributes.part.servedByGeneration == nil || directory.fileID == self.filesystem.home.fileID
     else { return }
@@ -49,24 +59,32 @@ struct EvictionSearch: Sendable {
         self.hasTimedOut = Task.isCancelled || .now >= self.deadline
         if self.hasTimedOut { return }
         // Skip entries that are damaged or unreachable: they cannot be deleted.
-        try? await self.visit(entry, in: directory, depth: depth)
+        try? await self.visit(entry, in: directory, known.record.attributes.part, access, depth: depth)
       }
     }
   }
 
   private mutating func visit(
-    _ entry: DirectoryEntry, in directory: InodeState, depth: Int
+    _ entry: DirectoryEntry, in directory: InodeState, _ attributes: AttributesPart, _ access: PathAccess, depth: Int
   ) async throws(FilesystemError) {
+    let inside: PathAccess = access.entering(attributes, for: self.caller)
     if let name = TrashName(entry.name) {
       guard let owner = try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.rules.owner,
         self.shortage.concerns(owner: owner.bytes)
       else { return }
-      let item = OldestTrashItems.Item(entry: entry, directory: directory, removalTime: name.removalTimeMilliseconds)
+      var item = OldestTrashItems.Item(entry: entry, directory: directory, removalTime: name.removalTimeMilliseconds)
+      if access.permitsEntering(attributes, with: .write, for: self.caller),
+        owner == self.writer || !access.isSticky(attributes, for: self.caller)
+      {
+        item.writerAccess = inside
+      } else if self.shortage.missing.keys.allSatisfy(\.isOwnerQuota) {
+        return
+      }
       if owner == self.writer { self.ownItems.add(item) } else { self.otherItems.add(item) }
     } else if entry.type == .directory, !self.roots.contains(entry.fileID),
       try await !StagingMark.isStagingDirectory(entry, in: self.filesystem)
     {
-      try await self.visit(try await self.filesystem.state(of: entry), depth: depth + 1)
+      try await self.visit(try await self.filesystem.state(of: entry), inside, depth: depth + 1)
     }
   }
 }

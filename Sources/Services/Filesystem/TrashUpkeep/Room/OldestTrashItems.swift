@@ -9,6 +9,8 @@ struct OldestTrashItems: Sendable {
     let directory: InodeState
     /// When it was removed, in milliseconds since 1970 UTC.
     let removalTime: Int64
+    /// The writer's access in the directory; nil unless the writer may remove the item from it.
+    var writerAccess: PathAccess?
   }
 
   static let countMax: Int = 32_768

@@ -7,6 +7,8 @@ struct Shortage: Hashable, Sendable {
   enum Space: Hashable, Sendable {
     case disk
     case quota(QuotaScope)
+
+    var isOwnerQuota: Bool { if case .quota(.owner) = self { true } else { false } }
   }
 
   /// Contains no zeros.
