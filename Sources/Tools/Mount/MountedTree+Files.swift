@@ -29,7 +29,7 @@ extension MountedTree {
     }
     do {
       var info = file.infoAtOpening
-      if flags & O_TRUNC != 0, info.size > 0 {
+      if flags & O_TRUNC != 0, info.size > 0 || writes && self.takesOwnership(byEmptying: info) {
         try await RemovalBarrier(self, thread: thread).wait(toDiscard: info.id)
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
@@ -94,9 +94,12 @@ extension MountedTree {
       var formerContent: FormerContent?
       if flags & O_TRUNC != 0 {
         await self.waitForWrites(node)
+        let limits: [SpaceLimit] = await self.scarceLimits(of: node, info)
         // After ESTALE, the kernel opens the name again, and gets the empty file.
-        if try await self.trashContentBeforeTruncating(of: node, info) { throw MountErrno(ESTALE) }
-        formerContent = await self.contentIfSpaceIsScarce(of: node, file, info)
+        if try await self.trashContentBeforeTruncating(of: node, info, isRequired: self.exceedsOwnQuota(info, limits)) {
+          throw MountErrno(ESTALE)
+        }
+        if !limits.isEmpty { formerContent = await self.formerContent(of: file, info) }
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
       self.withMetadataCache { $0.recordChange(info, asked: asked, at: $1) }

@@ -36,11 +36,12 @@ extension MountedTree {
   /// Moves a file that a program is about to truncate to the trash, and puts an empty one in its place, if another
   /// folder shows the same files. For example, in `cat a > b`, the shell truncates `b` before `cat` reads `a`.
   ///
+  /// - Parameter isRequired: whether to do so without such a folder.
   /// - Returns: whether another file has the name now.
   /// - Throws: if that is unknown. Then the file must not be truncated, because it may be in the trash.
-  func trashContentBeforeTruncating(of node: FUSENode, _ info: FileInfo) async throws -> Bool {
+  func trashContentBeforeTruncating(of node: FUSENode, _ info: FileInfo, isRequired: Bool) async throws -> Bool {
     // Programs that have the file open, and its other names, would keep the former file.
-    guard let neighbours = self.options.mountsOfSameFiles, !neighbours.foldersIncludingOwn.isEmpty, info.size > 0,
+    guard isRequired || self.options.mountsOfSameFiles?.foldersIncludingOwn.isEmpty == false, info.size > 0,
       info.linkCount == 1,
       self.state.withLock({ $0.files.all(of: node) }).isEmpty, let path = try? self.path(of: node)
     else { return false }

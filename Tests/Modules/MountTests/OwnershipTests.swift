@@ -56,8 +56,8 @@ struct OwnershipTests {
 
   @Test("A saved file in a share does not inherit the grant that its former owner gave itself")
   func savedInShare() {
-    var former: FileInfo = self.info(owner: "/eve", group: "/", mode: 0o644)
-    former.access = ["/eve", "/bob"].map { .init(path: $0, isGroup: false, permission: 4) }
+    var former: FileInfo = self.info(owner: "/lab/eve", group: "/", mode: 0o644)
+    former.access = ["/lab/eve", "/lab", "/bob"].map { .init(path: $0, isGroup: $0 == "/lab", permission: 4) }
     former.sharePermission = 7
     let changes = self.info(owner: "/ann", group: "/", mode: 0o644).changesFromReplacedFile(replacing: former)
     #expect(changes?.access?.map(\.path) == ["/bob"])

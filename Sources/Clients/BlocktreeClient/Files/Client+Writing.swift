@@ -156,6 +156,13 @@ extension Client {
       apply: CopyWriteMode(takesName: true).apply, UploadSource(once: body))
   }
 
+  /// Replaces a file by an empty one. Without a trash rule, the former file is kept for `keptSeconds`.
+  package func replaceByEmpty(_ path: String, keptSeconds: UInt32) async throws {
+    _ = try await self.writeParts(
+      to: path, .replace, mode: 0o644, modified: nil, byteCount: 0, apply: { $0.keptSeconds = keptSeconds },
+      UploadSource(access: .fromAnyOffset, write: { _, _ in }))
+  }
+
   /// Writes the bytes of a sequence.
   @discardableResult
   public func write<Source: AsyncSequence & Sendable>(

@@ -35,6 +35,19 @@ extension FileInfo {
     }
   }
 
+  /// The access list for the file that replaces this one. A share ignores the grants that cover a file's owner. With
+  /// another owner they would count, and let a removed member back in.
+  package func accessList(inheritedBy next: FileInfo) -> [AccessEntry] {
+    guard self.sharePermission != nil, !self.owner.utf8.elementsEqual(next.owner.utf8) else {
+      return self.effectiveAccessList
+    }
+    guard let owner = try? TreePath(parsing: self.owner) else { return [] }
+    return self.effectiveAccessList.filter { entry in
+      guard let path = try? TreePath(parsing: entry.path) else { return false }
+      return entry.isGroup ? !path.isAncestor(of: owner) : path != owner
+    }
+  }
+
   /// The changes that give the file a mode chosen by a local program; see `AccessRules.settingMode(_:)`.
   package func changes(toMode mode: FileMode) -> AttributeChanges {
     var changes = AttributeChanges(mode: mode)
@@ -65,7 +78,7 @@ extension FileInfo {
     var changes = AttributeChanges()
     if new.mode != rules.mode { changes.mode = FileMode(rawValue: new.mode.rawValue) }
     if new.group != rules.group { changes.group = new.group.description }
-    if new.entries != rules.entries { changes.access = former.effectiveAccessList }
+    if new.entries != rules.entries { changes.access = former.accessList(inheritedBy: self) }
     return changes == AttributeChanges() ? nil : changes
   }
 }

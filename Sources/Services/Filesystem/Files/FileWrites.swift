@@ -95,6 +95,8 @@ package struct FileWrites: Sendable {
     _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> FileInfo? {
     guard let key = state.key else { throw .noKey(state.fileID) }
+    try await SaveInPlace(change, access, by: request.caller, in: self.core)?
+      .revokeFormerKeys(of: state.fileID, self.handles.keys)
     return try await state.changes.runExclusively { () async throws(FilesystemError) in
       try await Retry.whileNil { () throws(FilesystemError) -> FileInfo?? in
         try await self.attemptContentChange(change, of: state, key: key, under: lock, access, request, judge)
@@ -129,6 +131,7 @@ package struct FileWrites: Sendable {
     try await edit.complete(request.identifiedOperation, about: state.fileID)
     var draft = Edit.RecordDraft(known.record)
     edit.setContent(of: &draft, to: change)
+    try await SaveInPlace(wanted, access, by: request.caller, in: self.core)?.changeOwner(of: &draft, edit)
     if let attributes {
       edit.setAttributes(
         of: &draft, attributes,

@@ -30,6 +30,7 @@ final class PieceCommits: Sendable {
   private let volume: any Volume
   private let file: FileID
   private let directory: FileID
+  private let owner: TreePath?
   private let request: OperationContext
   private let signedDigests: Mutex<[Digest32]> = Mutex([])
 
@@ -39,6 +40,7 @@ final class PieceCommits: Sendable {
     self.volume = upload.volume
     self.file = upload.fileID
     self.directory = upload.parent.fileID
+    self.owner = upload.pieceOwner
     self.request = upload.request
   }
 
@@ -60,8 +62,9 @@ final class PieceCommits: Sendable {
       edit.setContent(of: &draft, to: change)
       edit.put(draft)
     } else {
+      let writer: TreePath = try self.request.writingPrincipal()
       try Self.createNamelessInode(
-        self.file, in: self.directory, owner: try self.request.writingPrincipal(), change: change,
+        self.file, in: self.directory, owner: self.owner ?? writer, change: change,
         operation: self.request.operation, isResumable: self.progress != nil, &edit)
     }
     if let base { edit.conditions = [.init(self.file, base.version, acceptanceDigest: base.acceptanceDigest)] }

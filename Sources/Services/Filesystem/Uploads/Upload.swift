@@ -60,6 +60,8 @@ package struct Upload: Sendable {
   package var announcedByteCount: UInt64?
   /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
   var isOptionalOwnItem: Bool = false
+  /// The owner whose quota covers the stored pieces; nil for the writer.
+  var pieceOwner: TreePath?
   /// Whether the first piece has the full size, also on a slow link; nil until that matters.
   var needsFullFirstPiece: Bool?
   /// How long the first path lookup stays usable, in nanoseconds.
@@ -75,6 +77,10 @@ package struct Upload: Sendable {
   /// Nanoseconds after which an upload continues in a new session if its own one was dropped. A client can repeat
   /// shorter uploads, and then knows that its other uploads need a new session, too.
   package static let uploadAgeMinForNewSession: Int64 = 10_000_000_000
+
+  /// Whether the writer owns the file even if it replaces another owner's. A writer who has only a grant must not: a
+  /// share ignores grants for a file's owner.
+  var takesOwnership: Bool { self.access.share?.role(of: self.request.caller) ?? .reader >= .writer }
 
   /// Whether any content has left the buffer. If not, nothing is stored yet.
   var hasSealedPiece: Bool { self.isSealed || self.pipeline != nil }
@@ -415,7 +421,8 @@ extension RoomRequest {
     if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
     let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
     self.upload = UploadPart(
-      file: upload.fileID, directory: upload.parent, replacedName: upload.mustBeNew ? nil : upload.name,
+      file: upload.fileID, directory: upload.parent,
+      replacedName: upload.mustBeNew || upload.takesOwnership ? nil : upload.name,
       remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired)
   }
 }

@@ -41,11 +41,12 @@ enum UploadNaming {
         try await EntryRemoval.checkSticky(present.fileID, in: upload.parent, upload.access, &edit)
       }
       // The new file keeps the permissions, key holders and extended attributes of the replaced one.
+      let next: AttributesPart = upload.takesOwnership ? OwnerChange.transfer(oldAttributes, to: owner) : oldAttributes
       if !isLink {
-        (rules, readcaps) = (oldRules, oldAttributes.readcaps)
+        (rules, readcaps) = (next.rules, next.readcaps)
         extendedAttributes = try await Self.preservedExtendedAttributes(of: present, &edit)
       }
-      let successor = Displacement.Successor(name: upload.name, attributes: oldAttributes)
+      let successor = Displacement.Successor(name: upload.name, attributes: next)
       history.add(try await upload.displacement.displace(present, in: upload.parent, by: successor, &edit))
     } else {
       guard upload.replaced == nil else { throw .fileChanged }

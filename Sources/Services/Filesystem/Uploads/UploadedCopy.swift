@@ -22,7 +22,8 @@ struct UploadedCopy: TrashCopy {
     else { throw .keyOutdated(entry.fileID) }
     upload.modificationTime = reader.info.modified
     upload.announcedByteCount = reader.info.size
-    upload.isOptionalOwnItem = isOptional && known.record.attributes.part.rules.owner == request.caller.path
+    upload.pieceOwner = known.record.attributes.part.rules.owner
+    upload.isOptionalOwnItem = isOptional && upload.pieceOwner == request.caller.path
     do throws(FilesystemError) {
       var offset: UInt64 = 0
       while offset < reader.info.size {

@@ -135,7 +135,7 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   package func replaceByEmpty(_ path: PathAndFileID) async throws {
     let attributes = try await self.extendedAttributes(path)
     // Use the path without the file's id, because the name leads to a new file after this write.
-    try await self.client.writeBytes([], to: path.description)
+    try await self.client.replaceByEmpty(path.description, keptSeconds: SiblingMounts.siblingTrashRetentionSeconds)
     for (name, value) in attributes {
       // Ignore errors: after one, the caller would truncate the former file, which is in the trash now.
       _ = try? await self.client.changeExtendedAttribute(

@@ -58,12 +58,31 @@ final class FormerContent: Sendable {
 }
 
 extension MountedTree {
-  /// Reads a file that a program is about to empty, if a limit on space might refuse the new content.
-  func contentIfSpaceIsScarce(of node: FUSENode, _ file: Tree.File, _ info: FileInfo) async -> FormerContent? {
-    guard info.size > 0, info.size <= MountLimits.formerContentSizeMax,
-      info.size <= UInt64(max(self.cacheMemoryUsage.remainingByteCount, 0)), let path = try? self.path(of: node),
-      let room = try? await self.tree.filesystemStatus(path),
-      room.limits.contains(where: { !$0.isCounting && $0.availableByteCount < MountLimits.lowSpaceByteThreshold })
+  /// The limits that might refuse the new content of a file that a program is about to empty. Empty if the former
+  /// content is too large to protect.
+  func scarceLimits(of node: FUSENode, _ info: FileInfo) async -> [SpaceLimit] {
+    guard info.size > 0, info.size <= MountLimits.formerContentSizeMax || self.takesOwnership(byEmptying: info),
+      let path = try? self.path(of: node), let room = try? await self.tree.filesystemStatus(path)
+    else { return [] }
+    return room.limits.filter {
+      !$0.isCounting && $0.availableByteCount < max(MountLimits.lowSpaceByteThreshold, info.size)
+    }
+  }
+
+  func takesOwnership(byEmptying info: FileInfo) -> Bool {
+    info.sharePermission != nil && !self.options.ownership.isOwnedByProfile(info)
+  }
+
+  /// Whether another member's content would exceed this user's quota, so that it could not be stored again.
+  func exceedsOwnQuota(_ info: FileInfo, _ limits: [SpaceLimit]) -> Bool {
+    self.takesOwnership(byEmptying: info)
+      && limits.contains { if case .owner = $0.scope { $0.availableByteCount < info.size } else { false } }
+  }
+
+  /// Reads a file that a program is about to empty; nil if it is too large.
+  func formerContent(of file: Tree.File, _ info: FileInfo) async -> FormerContent? {
+    guard info.size <= MountLimits.formerContentSizeMax,
+      info.size <= UInt64(max(self.cacheMemoryUsage.remainingByteCount, 0))
     else { return nil }
     var bytes: [UInt8] = []
     while UInt64(bytes.count) < info.size {

@@ -364,7 +364,7 @@ package struct UploadCopy: Sendable {
       let scope: String
       switch limit.scope {
       case .directory(let path): scope = path
-      // A replaced file keeps its owner, who may have another limit.
+      // A replaced file may keep its owner, who has another limit.
       case .owner where present != nil: continue
       case .owner(let path): scope = "files of \(path)"
       }

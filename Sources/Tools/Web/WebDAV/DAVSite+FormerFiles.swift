@@ -28,7 +28,7 @@ extension DAVSite {
 
   /// Call this before a move, or after a copy, so that the new version is never more open than the former one.
   func inheritAccess(of former: FileInfo, _ path: WebPath, _ info: FileInfo) async throws {
-    guard let changes = info.changesFromReplacedFile(replacing: former.inheritable(by: info)) else { return }
+    guard let changes = info.changesFromReplacedFile(replacing: former) else { return }
     do {
       try await self.client.setAttributes(path.text, changes, followsLink: false)
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
@@ -69,7 +69,7 @@ extension DAVSite {
   func makeInheritingAccess(_ path: WebPath, _ make: (FileMode) async throws -> FileInfo) async throws -> FileInfo {
     var former = self.site.formerFiles.takeFormerFile(path)
     if former == nil { former = await self.nonPublicOriginal(of: path) }
-    guard let former else { return try await make(0o644) }
+    guard var former else { return try await make(0o644) }
     let info: FileInfo
     do {
       info = try await make(former.initialCopyMode)
@@ -78,24 +78,12 @@ extension DAVSite {
       self.site.formerFiles.add(former, at: path)
       throw error
     }
-    var kept = CopiedAttributes(former.inheritable(by: info))
+    former.access = former.accessList(inheritedBy: info)
+    var kept = CopiedAttributes(former)
     (kept.modified, kept.unix) = (info.modified, nil)
     if !info.owner.utf8.elementsEqual(former.owner.utf8) { kept.mode = kept.mode.withoutEffectiveSetID }
     // Keep the file writable: a client locks a new file first, and then writes it.
     kept.mode = FileMode(rawValue: kept.mode.rawValue | 0o200)
     return kept.areMissing(from: info) ? try await self.client.setAttributes(path.text, kept.changes) : info
-  }
-}
-
-extension FileInfo {
-  /// This file without the grants that must not pass to its next version. In a shared folder, a grant does not count
-  /// for the file's owner. With another owner it would count, and let a removed member back in.
-  fileprivate func inheritable(by next: FileInfo) -> FileInfo {
-    var former: FileInfo = self
-    former.access = self.effectiveAccessList
-    if self.sharePermission != nil, let owner = WebPath(tree: self.owner), owner != WebPath(tree: next.owner) {
-      former.access.removeAll { WebPath(tree: $0.path).map(owner.isAtOrBelow) ?? true }
-    }
-    return former
   }
 }

@@ -16,7 +16,7 @@ struct RoomRequest: Sendable {
   struct UploadPart: Sendable {
     let file: FileID
     let directory: InodeState
-    /// The name whose file the upload replaces; nil if it replaces none.
+    /// The name whose file the upload replaces; nil if the upload will not get another owner from it.
     let replacedName: PathComponent?
     /// Bytes that later commits will add, as far as they are known.
     let remainingByteCount: UInt64

@@ -46,11 +46,16 @@ extension Filesystem {
     try Self.refuseLogin(request.caller, managing: record)
     let file: AttributesPart = record.attributes.part
     let isOwner: Bool = access.hasOwnerRights(for: file, request.caller)
+    let isMember: Bool = !isOwner && access.isShareWriter(of: file, request.caller)
+    var mayHaveNameOutside: Bool = Set(record.links.part.parents).count > 1
+    if mayHaveNameOutside, isMember, change.requiresFileOwner {
+      mayHaveNameOutside = try await !CommonShare(core: self).hasWriter(request.caller, for: record)
+    }
     let isPermitted =
       if change.requiresFileOwner || change.owner != nil {
         // Only the owner of the root directory may change a file's owner, or the permissions of a credential file.
         (change.owner ?? file.rules.owner) == file.rules.owner && file.type != .credential
-          && (isOwner || access.isShareWriter(of: file, request.caller) && change.isForShareWriters(of: record))
+          && (isOwner || isMember && change.isForShareWriters(of: record, mayHaveNameOutside: mayHaveNameOutside))
       } else {
         isOwner || mayWrite
       }

@@ -32,12 +32,12 @@ package struct AttributeChange: Hashable, Sendable {
 
   /// Whether every writer of a share may make this change. Programs set modes when they save a file, and modes give no
   /// access in a share. The change must not open the file under a name outside, or in a closed directory later.
-  func isForShareWriters(of record: InodeRecord) -> Bool {
+  func isForShareWriters(of record: InodeRecord, mayHaveNameOutside: Bool) -> Bool {
     let rules: AccessRules = record.attributes.part.rules
     let (mode, group): (Mode, TreePath) = (self.mode ?? rules.mode, self.group ?? rules.group)
     guard self.trash == nil, (self.access ?? rules.entries) == rules.entries else { return false }
     if mode == rules.mode, group == rules.group { return true }
-    return Set(record.links.part.parents).count <= 1 && [rules.group, rules.owner, .root].contains(group)
+    return !mayHaveNameOutside && [rules.group, rules.owner, .root].contains(group)
       && (record.attributes.part.type == .directory || mode == mode.withoutEffectiveSetID)
   }
 
