@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import DaemonClusters
+import EmbeddedClusters
+import TestSupport
+import Testing
+
+extension FilePromiseTests {
+  /// Odd seeds have format level 3, and even seeds the highest. `BLOCKTREE_SOAK=10` runs 1,000 seeds.
+  @Test func sharesDevicesAndLinksGiveExactlyThePromisedRights() async throws {
+    let seeds = Seeds.first(usually(16, soak: 100))
+    var counts: [ShareSituation: Int] = [:]
+    // A new quota counts all files of its node, so each node serves only 50 seeds.
+    let batches = Dictionary(grouping: seeds) { ($0 &- 1) / 100 * 2 + $0 % 2 }
+    for (number, batch) in batches.sorted(by: { $0.key < $1.key }) {
+      try await Self.withPeople(formatLevel: number.isMultiple(of: 2) ? nil : 3) { clients in
+        for seed in batch {
+          let world = try ShareWorld(seed: seed, clients: clients)
+          var history = ShareHistory(world)
+          do { try await history.run(isLong: seed % 500 < 3) } catch {
+            Issue.record("\(error)\n\(Seeds.again(seed))\n\(world.log.joined(separator: "\n"))")
+          }
+          counts.merge(world.counts, uniquingKeysWith: +)
+        }
+      }
+    }
+    print(ShareSituation.allCases.map { "\($0): \(counts[$0] ?? 0)" }.joined(separator: ", "))
+    let expected = seeds.count >= 1_000 ? ShareSituation.allCases : seeds.count > 1 ? ShareSituation.common : []
+    #expect(expected.filter { counts[$0] == nil } == [])
+  }
+
+  private static func withPeople(formatLevel: UInt32?, _ body: ([Client]) async throws -> Void) async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { owner in
+        _ = try await owner.cluster.raiseFormatLevel(to: formatLevel)
+        try await owner.setAttributes("/", AttributeChanges(trash: .kept(seconds: 86_400)))
+        try await owner.makeDirectory(ShareWorld.group)
+      }
+      var profiles = [try cluster.profile]
+      for person in ShareWorld.people {
+        profiles.append(try await cluster.addUser(person))
+        profiles.append(try await cluster.addDevice("laptop", of: person))
+        profiles.append(try await cluster.addDevice("web", of: person, isLogin: true))
+      }
+      try await Self.withClients(profiles[...], [], body)
+    }
+  }
+
+  private static func withClients(
+    _ profiles: ArraySlice<Profile>, _ clients: [Client], _ body: ([Client]) async throws -> Void
+  ) async throws {
+    guard let profile = profiles.first else { return try await body(clients) }
+    var configuration = ClientConfiguration()
+    configuration.keepsReplacedFiles = true
+    try await withClient(profile, configuration: configuration) {
+      try await Self.withClients(profiles.dropFirst(), clients + [$0], body)
+    }
+  }
+}
