@@ -32,8 +32,11 @@ package struct RestoreReport: Sendable {
   mutating func compareAccess(with before: FileInfo?) {
     guard let before else { return }
     self.hasOtherOwner = !before.owner.utf8.elementsEqual(self.info.owner.utf8)
+    // Modes do not count in a share.
+    let isShared: Bool = before.sharePermission != nil && self.path.parent == self.file?.originalPath.parent
     self.isMoreClosed =
-      before.mode.rawValue & ~self.info.mode.rawValue & 0o777 != 0 || Set(before.access) != Set(self.info.access)
+      !isShared && before.mode.rawValue & ~self.info.mode.rawValue & 0o777 != 0
+      || Set(before.access) != Set(self.info.access)
       || !Set(before.readcaps).isSubset(of: self.info.readcaps)
   }
 }

@@ -37,6 +37,8 @@ package struct TrashSearch: Sendable {
     var error: BlocktreeError?
     var isPartial: Bool = false
     var hasEntries: Bool = false
+    /// Whether the caller may not list the entries outside the trash.
+    var isClosed: Bool = false
     var subdirectories: [String] = []
     /// The original paths of items whose names belong to other entries now.
     var takenPaths: Set<TreePath> = []
@@ -61,15 +63,24 @@ package struct TrashSearch: Sendable {
   }
 
   /// The items that were removed from a path, and if it is a directory, all items below it.
-  package func all(atOrBelow text: String) async throws -> Findings {
+  ///
+  /// - Parameter shares: finds the caller's shared folders, so that the search continues below closed directories.
+  package func all(atOrBelow text: String, shares: () async -> [String] = { [] }) async throws -> Findings {
     let path = try self.operations.parsedPath(text)
     let isDirectory = try await self.operations.statIfPresent(path, followsLink: true)?.type == .directory
     let exact = try await self.all(at: text)
     guard isDirectory else { return exact }
+    var listings: [TreePath: Listing] = try await self.walk(path, originally: path)
+    if listings.values.contains(where: \.isClosed) {
+      for folder in try await shares().map(self.operations.parsedPath).sorted()
+      where path.isAncestor(of: folder) && listings[folder] == nil {
+        listings.merge(try await self.walk(folder, originally: folder)) { first, _ in first }
+      }
+    }
     // Report a directory that cannot be listed at all as an error.
-    _ = try await self.operations.listPage(text, count: 1)
+    if listings.count == 1 { _ = try await self.operations.listPage(text, count: 1) }
     var findings = Findings(files: exact.files.filter { $0.removedWith == nil }, unsearched: exact.unreadable)
-    for listing in try await self.walk(path, originally: path).values { findings.add(listing.trash, from: listing) }
+    for listing in listings.values { findings.add(listing.trash, from: listing) }
     findings.files.sort(by: TrashedFile.isOlder)
     return findings
   }
@@ -150,12 +161,8 @@ package struct TrashSearch: Sendable {
     var directories: [Directory] = []
     for above in try await self.presentAndRemovedDirectories(at: parent, &findings) {
       let place = try above.currentPath.child(name)
-      // A link in a removed directory can lead to files that are not in the trash.
-      if try await self.info(at: place, originally: path, followsLink: above.removal == nil, &findings)?.type
-        == .directory
-      {
-        directories.append(Directory(originalPath: path, currentPath: place, removal: above.removal))
-      }
+      let directory: Directory = Directory(originalPath: path, currentPath: place, removal: above.removal)
+      if try await self.mayExist(directory, &findings) { directories.append(directory) }
       let listing: Listing = try await self.listing(of: above)
       if let error = listing.error, LookupFailure(error) == .unknown { findings.unsearched[parent] = error }
       directories += Self.directories(among: listing.trash.filter { $0.originalPath == path })
@@ -163,12 +170,26 @@ package struct TrashSearch: Sendable {
     return directories
   }
 
-  /// Describes a visible file. Records damage in `findings`, so that the search can continue.
-  private func info(
-    at place: TreePath, originally path: TreePath, followsLink: Bool = false, _ findings: inout Findings
-  ) async throws -> FileInfo? {
+  /// A hidden path counts as a directory, because a folder below it can be shared with the caller.
+  private func mayExist(_ directory: Directory, _ findings: inout Findings) async throws -> Bool {
+    let isPresent: Bool = directory.removal == nil
     do {
-      return try await self.operations.statIfVisible(place, followsLink: followsLink)
+      // A link in a removed directory can lead to files that are not in the trash.
+      return try await self.operations.stat(directory.currentPath.description, followsLink: isPresent).type
+        == .directory
+    } catch let error as BlocktreeError where LookupFailure(error) != .unknown {
+      return isPresent && error.reason == .permissionDenied
+    } catch let error as BlocktreeError where error.affectsOneFile {
+      findings.unsearched[directory.originalPath] = error
+      return false
+    }
+  }
+
+  /// Describes a visible file. Records damage in `findings`, so that the search can continue.
+  private func info(at place: TreePath, originally path: TreePath, _ findings: inout Findings) async throws -> FileInfo?
+  {
+    do {
+      return try await self.operations.statIfVisible(place)
     } catch let error as BlocktreeError where error.affectsOneFile {
       findings.unsearched[path] = error
       return nil
@@ -214,6 +235,7 @@ package struct TrashSearch: Sendable {
       }
     } catch let error as BlocktreeError where error.affectsOneFile {
       if error.reason != .notFound { listing.error = error }
+      listing.isClosed = error.reason == .permissionDenied
     }
     return listing
   }

@@ -24,15 +24,28 @@ def require_no_more_readers(domain: Domain, source: str, target: str) -> None:
 def key_holders(domain: Domain, directory: str) -> set[str]:
     """The principals with a key that opens a directory, as far as the caller may see them."""
     holders: set[str] = set()
+    visible: str | None = None
     while True:
-        with contextlib.suppress(PermissionError):
+        try:
             info: fs.FileInfo = domain.stat(directory)
+        except PermissionError:
+            if visible:
+                holders.update(key_holders_above(domain, visible))
+            visible = None
+        else:
             holders.update(info.readcaps)
             if info.is_cut_off:
                 return holders
+            visible = directory
         if directory == "/":
             return holders
         directory = parent(directory)
+
+
+def key_holders_above(domain: Domain, directory: str) -> set[str]:
+    """The process tells the members of a share about the keys of directories that are hidden from them."""
+    request: fs.StatRequest = fs.StatRequest(path=directory, follow=True, with_access=True)
+    return {key.holder for key in domain._files.Stat(request).access.audience.keys}
 
 
 def is_process(domain: Domain, principal: str) -> bool:

@@ -62,7 +62,7 @@ package struct SettlingChanges: Sendable {
 
   package mutating func add(_ report: WatchEvents, at now: Instant) {
     let number = self.lastReportNumber + 1
-    for event in report.events where !self.merge(event, of: report, at: now) {
+    for event in report.events where !WatchState.isInnerFile(event.path) && !self.merge(event, of: report, at: now) {
       let isSettling = event.type == .file && [.created, .changed].contains(event.kind) && self.quietTime > .zero
       let due = isSettling ? now + self.quietTime : now
       var item = Item(event: event, report: number, due: due, isSettling: isSettling)

@@ -46,7 +46,9 @@ struct TrashEmpty: ClientCommand {
         let original = path.inSameForm(file.originalPath)
         if let reason = try await self.delete(file, client) {
           CommandOutput.printNote("\(original): \(reason)")
-          isAllRemoved = false
+          // If all of the trash was searched, only items that are closed to the caller keep a directory there.
+          let isSearched: Bool = found.partlySearched.isEmpty && found.unsearched.isEmpty
+          if !isSearched || reason != TreeRemoval.keptDirectoryText { isAllRemoved = false }
         } else if self.options.json {
           try array.append(Removed(path: original.text, id: file.id))
         } else if self.verbose {

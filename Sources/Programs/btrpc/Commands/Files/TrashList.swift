@@ -62,7 +62,12 @@ struct TrashList: ClientCommand {
     var found: [(file: TrashedFile, argument: RemotePath)] = []
     var hiddenDirectory: TreePath?
     try await self.forEach(paths) { path in
-      let findings = try await withErrorPath(path.text) { try await TrashSearch(client).all(atOrBelow: path.text) }
+      let findings = try await withErrorPath(path.text) {
+        // If the shares cannot be listed, the closed directories above them still count as hidden.
+        try await TrashSearch(client).all(atOrBelow: path.text) {
+          (try? await client.shares().folders.map(\.path)) ?? []
+        }
+      }
       found += findings.files.map { ($0, path) }
       for (place, error) in findings.unsearched.sorted(by: { $0.key < $1.key }) {
         ListingGaps.check(error, at: path.inSameForm(place).text)

@@ -33,7 +33,8 @@ struct WatchCommand: ClientCommand {
       With --once, start the same command on several machines. Only one of them runs the command for each change. If \
       that machine fails, another one continues. If no machine was watching for a while, the next one to start handles \
       the changes since then. If a machine fails while the command runs, the command runs again on another one. The \
-      machines share a file next to the watched path, .btrpc-watch-NAME-…, unless --state names another file.
+      machines share a file next to the watched path, .btrpc-watch-NAME-…, unless --state names another file. For \
+      a shared folder, the file is in the folder.
 
       EXAMPLES:
         btrpc watch /inbox
@@ -114,9 +115,11 @@ struct WatchCommand: ClientCommand {
   func run(_ client: Client) async throws {
     try await withErrorPath(self.path.text) {
       guard let runner = Self.commandRunner else { return try await self.printChanges(client) }
-      guard self.once,
-        let path = self.state ?? WatchState.defaultFilePath(nextTo: self.path, self.command, recursive: self.recursive)
-      else {
+      var state: RemotePath? = self.state
+      if self.once, state == nil {
+        state = try await WatchState.filePath(for: self.path, self.command, recursive: self.recursive, client)
+      }
+      guard let path = state else {
         let (path, isRecursive) = (self.path.text, self.recursive)
         let position = self.after.flatMap { WatchPosition($0) }
         return try await runner.run(.init(quietTime: .seconds(self.settle)), client) { handle in

@@ -10,6 +10,8 @@ internal import Trust
 final class WatchState: Sendable {
   /// How often to store the position while nothing changes. Each write costs a commit in the domain.
   private static let idleWriteInterval = Duration.seconds(300)
+  /// The start of the file's name in a watched shared folder.
+  private static let innerPrefix: String = ".btrpc-watch."
 
   let client: Client
   let path: String
@@ -23,11 +25,35 @@ final class WatchState: Sendable {
   /// directory.
   static func defaultFilePath(nextTo watched: RemotePath, _ command: [String], recursive: Bool) -> RemotePath? {
     guard let name = watched.name else { return nil }
-    let job = ([recursive ? "recursive" : ""] + command).joined(separator: "\0")
-    let digest = Digest32(sha256: Array(job.utf8)).description.prefix(8)
     // A name can have 255 bytes.
     let shortened = String(decoding: name.utf8.prefix(200), as: UTF8.self).filter { $0 != "\u{FFFD}" }
-    return watched.renamed(".btrpc-watch-\(shortened)-\(digest)")
+    return watched.renamed(".btrpc-watch-\(shortened)-\(self.digest(command, recursive: recursive))")
+  }
+
+  /// Chooses the file. A shared folder contains it, because the members may have no access above the folder. An
+  /// existing file next to the folder stays in use.
+  static func filePath(
+    for watched: RemotePath, _ command: [String], recursive: Bool, _ client: Client
+  ) async throws -> RemotePath? {
+    guard let outer = self.defaultFilePath(nextTo: watched, command, recursive: recursive) else { return nil }
+    do {
+      _ = try await client.stat(outer.text)
+      return outer
+    } catch let error as BlocktreeError where LookupFailure(error) != .unknown {
+      guard try await client.stat(watched.text).share != nil, try await client.access(to: watched.text).callerMayWrite
+      else { return outer }
+      return watched.appending(self.innerPrefix + self.digest(command, recursive: recursive))
+    }
+  }
+
+  /// Whether a path names such a file in a shared folder. Its changes must run no command, because each run changes it.
+  static func isInnerFile(_ path: String) -> Bool {
+    path.utf8.split(separator: UInt8(ascii: "/")).last?.starts(with: self.innerPrefix.utf8) ?? false
+  }
+
+  private static func digest(_ command: [String], recursive: Bool) -> String {
+    let job: String = ([recursive ? "recursive" : ""] + command).joined(separator: "\0")
+    return String(Digest32(sha256: Array(job.utf8)).description.prefix(8))
   }
 
   /// Reads the stored position after this machine has got the lock.
