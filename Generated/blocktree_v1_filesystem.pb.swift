@@ -840,93 +840,140 @@ public nonisolated struct Blocktree_V1_StatRequest: Sendable {
 }
 
 /// Answers Stat.
-public nonisolated struct Blocktree_V1_StatResponse: @unchecked Sendable {
+public nonisolated struct Blocktree_V1_StatResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The description. Absent only if `lease` is set, and the directory has no such name.
   public var info: Blocktree_V1_FileInfo {
-    get {_storage._info ?? Blocktree_V1_FileInfo()}
-    set {_uniqueStorage()._info = newValue}
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
   }
   /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {_storage._info != nil}
+  public var hasInfo: Bool {self._info != nil}
   /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {_uniqueStorage()._info = nil}
+  public mutating func clearInfo() {self._info = nil}
 
   /// The lease, if it was requested and granted.
   public var lease: Blocktree_V1_LeaseGrant {
-    get {_storage._lease ?? Blocktree_V1_LeaseGrant()}
-    set {_uniqueStorage()._lease = newValue}
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
   }
   /// Returns true if `lease` has been explicitly set.
-  public var hasLease: Bool {_storage._lease != nil}
+  public var hasLease: Bool {self._lease != nil}
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
-  public mutating func clearLease() {_uniqueStorage()._lease = nil}
+  public mutating func clearLease() {self._lease = nil}
 
   /// The answer to `with_access`. Earlier releases do not send it.
   public var access: Blocktree_V1_AccessContext {
-    get {_storage._access ?? Blocktree_V1_AccessContext()}
-    set {_uniqueStorage()._access = newValue}
+    get {_access ?? Blocktree_V1_AccessContext()}
+    set {_access = newValue}
   }
   /// Returns true if `access` has been explicitly set.
-  public var hasAccess: Bool {_storage._access != nil}
+  public var hasAccess: Bool {self._access != nil}
   /// Clears the value of `access`. Subsequent reads from it will return its default value.
-  public mutating func clearAccess() {_uniqueStorage()._access = nil}
+  public mutating func clearAccess() {self._access = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
+  fileprivate var _access: Blocktree_V1_AccessContext? = nil
 }
 
 /// The facts that decide who can read and write a file, apart from its own FileInfo.
 ///
 /// It is complete for the file's owner, the people of its share, the owner of the root directory, and callers that may
 /// see all directories above the file. Other callers learn only about their own access.
-public nonisolated struct Blocktree_V1_AccessContext: Sendable {
+public nonisolated struct Blocktree_V1_AccessContext: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The path without symbolic links. Empty if the caller learns only about its own access.
-  public var path: String = String()
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
 
   /// The owner of the root directory. Empty if `path` is empty.
-  public var rootOwner: String = String()
+  public var rootOwner: String {
+    get {_storage._rootOwner}
+    set {_uniqueStorage()._rootOwner = newValue}
+  }
 
   /// The callers that reach the file by this path. For a shared folder, only the keys are set.
   public var audience: Blocktree_V1_Audience {
-    get {_audience ?? Blocktree_V1_Audience()}
-    set {_audience = newValue}
+    get {_storage._audience ?? Blocktree_V1_Audience()}
+    set {_uniqueStorage()._audience = newValue}
   }
   /// Returns true if `audience` has been explicitly set.
-  public var hasAudience: Bool {self._audience != nil}
+  public var hasAudience: Bool {_storage._audience != nil}
   /// Clears the value of `audience`. Subsequent reads from it will return its default value.
-  public mutating func clearAudience() {self._audience = nil}
+  public mutating func clearAudience() {_uniqueStorage()._audience = nil}
 
   /// The callers that reach the file's names in other directories; at most 16. Only with `caller_may_manage`.
-  public var otherNames: [Blocktree_V1_Audience] = []
+  public var otherNames: [Blocktree_V1_Audience] {
+    get {_storage._otherNames}
+    set {_uniqueStorage()._otherNames = newValue}
+  }
 
   /// Whether the file has names in directories that `other_names` does not cover.
-  public var omitsNames: Bool = false
+  public var omitsNames: Bool {
+    get {_storage._omitsNames}
+    set {_uniqueStorage()._omitsNames = newValue}
+  }
 
   /// The key holders that are known to be processes.
-  public var processes: [String] = []
+  public var processes: [String] {
+    get {_storage._processes}
+    set {_uniqueStorage()._processes = newValue}
+  }
 
   /// Whether the caller may write the file, or add names to the directory.
-  public var callerMayWrite: Bool = false
+  public var callerMayWrite: Bool {
+    get {_storage._callerMayWrite}
+    set {_uniqueStorage()._callerMayWrite = newValue}
+  }
 
   /// Whether the caller has an owner's rights for the file, or owns the root directory.
-  public var callerMayManage: Bool = false
+  public var callerMayManage: Bool {
+    get {_storage._callerMayManage}
+    set {_uniqueStorage()._callerMayManage = newValue}
+  }
+
+  /// The key holders and the names in the access list that are known to be devices or logins.
+  public var devices: [String] {
+    get {_storage._devices}
+    set {_uniqueStorage()._devices = newValue}
+  }
+
+  /// The trash rule of the nearest directory that has one, beginning with the file itself. Without `kept_seconds` if no
+  /// directory has one. Absent if `path` is empty, or if a rule cannot be read.
+  public var trash: Blocktree_V1_TrashRule {
+    get {_storage._trash ?? Blocktree_V1_TrashRule()}
+    set {_uniqueStorage()._trash = newValue}
+  }
+  /// Returns true if `trash` has been explicitly set.
+  public var hasTrash: Bool {_storage._trash != nil}
+  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
+  public mutating func clearTrash() {_uniqueStorage()._trash = nil}
+
+  /// Only for paths in the trash: the permissions by this path after all rules of the trash; at most 512. Without an
+  /// entry, the innermost listed group counts. The empty path stands for anonymous callers.
+  public var keptAccess: [Blocktree_V1_AccessEntry] {
+    get {_storage._keptAccess}
+    set {_uniqueStorage()._keptAccess = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _audience: Blocktree_V1_Audience? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// The callers that reach the files in one directory. A depth is the number of names in a path: 0 for the root.
@@ -4917,10 +4964,62 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
   public static let protoMessageName: String = _protobuf_package + ".StatResponse"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0\u{1}access\0")
 
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._access) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._access {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
+    if lhs._lease != rhs._lease {return false}
+    if lhs._access != rhs._access {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_AccessContext: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".AccessContext"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}root_owner\0\u{1}audience\0\u{3}other_names\0\u{3}omits_names\0\u{1}processes\0\u{3}caller_may_write\0\u{3}caller_may_manage\0\u{1}devices\0\u{1}trash\0\u{3}kept_access\0")
+
   fileprivate class _StorageClass {
-    var _info: Blocktree_V1_FileInfo? = nil
-    var _lease: Blocktree_V1_LeaseGrant? = nil
-    var _access: Blocktree_V1_AccessContext? = nil
+    var _path: String = String()
+    var _rootOwner: String = String()
+    var _audience: Blocktree_V1_Audience? = nil
+    var _otherNames: [Blocktree_V1_Audience] = []
+    var _omitsNames: Bool = false
+    var _processes: [String] = []
+    var _callerMayWrite: Bool = false
+    var _callerMayManage: Bool = false
+    var _devices: [String] = []
+    var _trash: Blocktree_V1_TrashRule? = nil
+    var _keptAccess: [Blocktree_V1_AccessEntry] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4931,9 +5030,17 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
     private init() {}
 
     init(copying source: _StorageClass) {
-      _info = source._info
-      _lease = source._lease
-      _access = source._access
+      _path = source._path
+      _rootOwner = source._rootOwner
+      _audience = source._audience
+      _otherNames = source._otherNames
+      _omitsNames = source._omitsNames
+      _processes = source._processes
+      _callerMayWrite = source._callerMayWrite
+      _callerMayManage = source._callerMayManage
+      _devices = source._devices
+      _trash = source._trash
+      _keptAccess = source._keptAccess
     }
   }
 
@@ -4952,9 +5059,17 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
         // allocates stack space for every case branch when no optimizations are
         // enabled. https://github.com/apple/swift-protobuf/issues/1034
         switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._info) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._lease) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._access) }()
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._rootOwner) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._audience) }()
+        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._otherNames) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._omitsNames) }()
+        case 6: try { try decoder.decodeRepeatedStringField(value: &_storage._processes) }()
+        case 7: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayWrite) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayManage) }()
+        case 9: try { try decoder.decodeRepeatedStringField(value: &_storage._devices) }()
+        case 10: try { try decoder.decodeSingularMessageField(value: &_storage._trash) }()
+        case 11: try { try decoder.decodeRepeatedMessageField(value: &_storage._keptAccess) }()
         default: break
         }
       }
@@ -4967,100 +5082,63 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
       // allocates stack space for every if/case branch local when no optimizations
       // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
       // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._info {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._lease {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-      try { if let v = _storage._access {
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if !_storage._rootOwner.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._rootOwner, fieldNumber: 2)
+      }
+      try { if let v = _storage._audience {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
       } }()
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._info != rhs_storage._info {return false}
-        if _storage._lease != rhs_storage._lease {return false}
-        if _storage._access != rhs_storage._access {return false}
-        return true
+      if !_storage._otherNames.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._otherNames, fieldNumber: 4)
       }
-      if !storagesAreEqual {return false}
-    }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_AccessContext: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".AccessContext"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}root_owner\0\u{1}audience\0\u{3}other_names\0\u{3}omits_names\0\u{1}processes\0\u{3}caller_may_write\0\u{3}caller_may_manage\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.rootOwner) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._audience) }()
-      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.otherNames) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.omitsNames) }()
-      case 6: try { try decoder.decodeRepeatedStringField(value: &self.processes) }()
-      case 7: try { try decoder.decodeSingularBoolField(value: &self.callerMayWrite) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.callerMayManage) }()
-      default: break
+      if _storage._omitsNames != false {
+        try visitor.visitSingularBoolField(value: _storage._omitsNames, fieldNumber: 5)
       }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
-    }
-    if !self.rootOwner.isEmpty {
-      try visitor.visitSingularStringField(value: self.rootOwner, fieldNumber: 2)
-    }
-    try { if let v = self._audience {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if !self.otherNames.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.otherNames, fieldNumber: 4)
-    }
-    if self.omitsNames != false {
-      try visitor.visitSingularBoolField(value: self.omitsNames, fieldNumber: 5)
-    }
-    if !self.processes.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.processes, fieldNumber: 6)
-    }
-    if self.callerMayWrite != false {
-      try visitor.visitSingularBoolField(value: self.callerMayWrite, fieldNumber: 7)
-    }
-    if self.callerMayManage != false {
-      try visitor.visitSingularBoolField(value: self.callerMayManage, fieldNumber: 8)
+      if !_storage._processes.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._processes, fieldNumber: 6)
+      }
+      if _storage._callerMayWrite != false {
+        try visitor.visitSingularBoolField(value: _storage._callerMayWrite, fieldNumber: 7)
+      }
+      if _storage._callerMayManage != false {
+        try visitor.visitSingularBoolField(value: _storage._callerMayManage, fieldNumber: 8)
+      }
+      if !_storage._devices.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._devices, fieldNumber: 9)
+      }
+      try { if let v = _storage._trash {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      } }()
+      if !_storage._keptAccess.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._keptAccess, fieldNumber: 11)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_AccessContext, rhs: Blocktree_V1_AccessContext) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.rootOwner != rhs.rootOwner {return false}
-    if lhs._audience != rhs._audience {return false}
-    if lhs.otherNames != rhs.otherNames {return false}
-    if lhs.omitsNames != rhs.omitsNames {return false}
-    if lhs.processes != rhs.processes {return false}
-    if lhs.callerMayWrite != rhs.callerMayWrite {return false}
-    if lhs.callerMayManage != rhs.callerMayManage {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._rootOwner != rhs_storage._rootOwner {return false}
+        if _storage._audience != rhs_storage._audience {return false}
+        if _storage._otherNames != rhs_storage._otherNames {return false}
+        if _storage._omitsNames != rhs_storage._omitsNames {return false}
+        if _storage._processes != rhs_storage._processes {return false}
+        if _storage._callerMayWrite != rhs_storage._callerMayWrite {return false}
+        if _storage._callerMayManage != rhs_storage._callerMayManage {return false}
+        if _storage._devices != rhs_storage._devices {return false}
+        if _storage._trash != rhs_storage._trash {return false}
+        if _storage._keptAccess != rhs_storage._keptAccess {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

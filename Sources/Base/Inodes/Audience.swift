@@ -45,6 +45,13 @@ package struct Audience: Hashable, Sendable {
     return [.principal(file.rules.owner), .group(file.rules.group)] + file.rules.entries.map(\.subject) + holders
   }
 
+  /// The principals and groups whose access to a file here can differ from that of the groups around them.
+  package func subjects(for file: some AccessAttributes) -> Set<AccessEntry.Subject> {
+    var people: [TreePath] = Array(self.keyHolders.keys)
+    if let share = file.share ?? self.share { people += [share.manager] + share.members.map(\.person) }
+    return Set(Self.subjects(of: file) + [.group(.root)] + people.map { .principal($0) }).union(self.passage.keys)
+  }
+
   /// The innermost of some groups that contains a subject.
   package static func group(
     around subject: AccessEntry.Subject, among subjects: some Sequence<AccessEntry.Subject>

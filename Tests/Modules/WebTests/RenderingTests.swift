@@ -181,9 +181,24 @@ struct RenderingTests {
   }
 
   /// The rights of `/people/ann` in a directory of `/people/bob` with the mode 0750.
-  private func kinds(group: String, _ access: [AccessEntry] = []) -> [DomainPeopleList.Right.Kind] {
-    PeopleSearch.kinds(
-      of: "/people/ann", info(.directory, mode: 0o750, owner: "/people/bob", group: group, access: access))
+  private func kinds(group: String, _ access: [AccessEntry] = []) -> [DomainPeopleList.Right.Kind]? {
+    self.kinds(of: "/people/ann", info(.directory, mode: 0o750, owner: "/people/bob", group: group, access: access))
+  }
+
+  private func kinds(of person: String, _ folder: FileInfo, below mode: FileMode = 0o755) -> [DomainPeopleList.Right
+    .Kind]?
+  {
+    let root = try? AccessReport(root: info(.directory, mode: mode, owner: "/owner", group: "/"))
+    return root?.entry("folder", folder).map { PeopleSearch.kinds(of: person, $0) }
+  }
+
+  @Test("A person's own entry overrides the group's, and a closed directory above limits both")
+  func limitedPermissions() {
+    let group = AccessEntry(path: "/people", isGroup: true, permission: 7)
+    let own = { AccessEntry(path: "/people/ann", isGroup: false, permission: $0) }
+    #expect(self.kinds(group: "/teams", [group, own(5)]) == [.permission(5)])
+    let folder = info(.directory, mode: 0o700, owner: "/people/bob", access: [own(7)])
+    #expect(self.kinds(of: "/people/ann", folder, below: 0o700) == [.permission(4)])
   }
 
   @Test("A person is not a member of the group with the person's own path")
@@ -208,9 +223,9 @@ struct RenderingTests {
   func roles() {
     var folder = info(.directory, mode: 0o777, owner: "/people/ann")
     folder.share = FolderShare(manager: "/eve", members: [.init(person: "/people/bob", mayWrite: false)])
-    #expect(PeopleSearch.kinds(of: "/people/ann", folder) == [])
-    #expect(PeopleSearch.kinds(of: "/people/bob", folder) == [.member(mayWrite: false)])
-    #expect(PeopleSearch.kinds(of: "/eve", folder) == [.manager])
+    #expect(self.kinds(of: "/people/ann", folder) == [])
+    #expect(self.kinds(of: "/people/bob", folder) == [.member(mayWrite: false)])
+    #expect(self.kinds(of: "/eve", folder) == [.manager])
   }
 
   @Test("Only text gets a preview")

@@ -50,4 +50,49 @@ struct AccessCommandTests {
       """#)
     try await process.stop()
   }
+
+  @Test("access claims no more than people can do, and a member needs nothing above the share")
+  func belowClosedDirectory() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      #"""
+      run() { btrpc "$@" 2>&1 | tr -s ' ' | tee said; }
+      has() { grep -qF -- "$1" said; }
+      lacks() { ! grep -qE -- "$1" said; }
+      btrpc cluster raise-format
+      for person in ann bob eve; do btrpc user add /$person --create-profile $person; done
+      btrpc user add /ann --device laptop --create-profile laptop
+      s=/closed/hidden/share
+      btrpc mkdir -p -m 0700 $s /closed/own
+      btrpc trash keep /closed/hidden 3d
+      btrpc chown /ann /closed/own
+      run access /closed/own; has '/ann read ownership'
+      run grant /closed/own /bob --permission rwx; has 'a directory above is closed'
+      btrpc share add $s /ann /bob /eve
+      btrpc user remove /eve
+      run --profile bob access $s; has '/eve (removed) read and write'; has '/ann read and write'
+
+      mkdir local && echo text > local/file
+      for round in 1 2; do btrpc --profile ann put -r local/. $s; done
+      run --profile bob trash list; has $s/file
+      run access "$(btrpc --json trash list $s | grep '"place"' | cut --delimiter='"' --fields=4)"
+      has '/bob read share'; lacks write
+      run --profile bob rpc blocktree.v1.FilesystemService/Stat '{"path": "'$s'", "withAccess": true}'; has 259200
+
+      btrpc grant $s/file /ann@laptop --key
+      btrpc share remove $s /ann
+      (! btrpc --profile laptop cat $s/file)
+      run access $s/file; lacks /ann
+      run access $s; lacks /ann
+
+      btrpc --profile bob watch $s --once --settle 0 -- sh -c 'echo $BLOCKTREE_PATH >> changed' &
+      for name in first second; do
+        until grep -qs $name changed; do kill -0 $!; echo x | btrpc put - $s/$name; sleep 0.1; done
+      done
+      kill $!
+      (! grep btrpc-watch changed)
+      """#)
+    try await process.stop()
+  }
 }

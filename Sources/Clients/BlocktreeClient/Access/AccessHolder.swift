@@ -22,6 +22,13 @@ package struct AccessHolder: Hashable, Sendable, Encodable {
     case otherName = "other-name"
   }
 
+  /// The reason why a person cannot use the access at present.
+  package enum Absence: String, Hashable, Sendable, Encodable {
+    case removed
+    /// The stored certificate has expired. The person may hold a renewed one.
+    case expired
+  }
+
   package struct Reason: Hashable, Sendable, Encodable, CustomStringConvertible {
     package var cause: Cause
     /// The shared folder, or the file or directory of the key, if the caller may know it.
@@ -42,11 +49,13 @@ package struct AccessHolder: Hashable, Sendable, Encodable {
   /// Empty for anonymous callers.
   package var path: String
   package var mayRead: Bool = false
+  /// For a directory: whether the holder may add files.
   package var mayWrite: Bool = false
-  /// For a directory: whether the holder may pass it and all directories above, which is needed to add files.
+  /// For a directory: whether the holder may pass it and all directories above.
   package var mayEnter: Bool = false
   /// Empty for a holder that is listed because it lacks the access of its group.
   package var reasons: [Reason] = []
+  package var absence: Absence?
 
   package var hasAccess: Bool { self.mayRead || self.mayWrite || self.mayEnter }
 
@@ -57,6 +66,8 @@ package struct AccessHolder: Hashable, Sendable, Encodable {
 
   package var who: String {
     switch self.kind {
+    case .person where self.absence == .removed: "\(self.path) (removed)"
+    case .person where self.absence == .expired: "\(self.path) (expired, unless renewed)"
     case .person: self.path
     case .group: self.path == "/" ? "all people of the domain" : "all people in \(self.path)"
     case .anonymous: "anonymous callers"

@@ -65,9 +65,7 @@ private struct AccessQuery {
     context.audience = audience.message
     context.omitsNames = info.type != .directory && info.linkCount > 1
     context.callerMayManage = access.hasOwnerRights(for: file, caller) || rootOwner == caller.path?.description
-    context.callerMayWrite =
-      access.permits(.write, by: file, for: caller)
-      && (info.type != .directory || access.entering(file, for: caller).isOpen)
+    context.callerMayWrite = access.permitsWriting(file, for: caller)
     return context
   }
 }

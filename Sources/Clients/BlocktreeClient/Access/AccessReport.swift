@@ -11,6 +11,7 @@ package struct AccessReport: Sendable {
     package var manager: String
     package var writers: [String]
     package var readers: [String]
+    package var isAutomatic: Bool
   }
 
   private typealias Subject = Trust.AccessEntry.Subject
@@ -26,6 +27,8 @@ package struct AccessReport: Sendable {
   package let rootOwner: String?
   /// Whether the file may have names in other directories that the report does not cover.
   package private(set) var omitsNames: Bool
+  /// The trash rule that applies here, even that of a hidden directory; nil if unknown.
+  package private(set) var trashRule: TrashRule?
 
   private var treePath: TreePath
   private var file: DescribedAttributes
@@ -34,6 +37,16 @@ package struct AccessReport: Sendable {
   private var inside: Audience?
   private var otherNames: [Audience]
   private let processes: Set<String>
+  private let devices: Set<String>
+  /// In the trash, further rules apply. So the process has checked each subject; the key nil is for anonymous callers.
+  private var keptAccess: [Subject?: Permission] = [:]
+
+  /// The report for the root directory, without the caller's own rights.
+  package init(root info: FileInfo) throws(BlocktreeError) {
+    var context: Blocktree_V1_AccessContext = Blocktree_V1_AccessContext()
+    (context.audience, context.rootOwner) = (Audience().message, info.owner)
+    try self.init(info, at: .root, context)
+  }
 
   init(_ info: FileInfo, at path: TreePath, _ context: Blocktree_V1_AccessContext) throws(BlocktreeError) {
     guard let file = DescribedAttributes(info), let audience = try? Audience(context.audience),
@@ -44,6 +57,13 @@ package struct AccessReport: Sendable {
     (self.callerMayWrite, self.callerMayManage) = (context.callerMayWrite, context.callerMayManage)
     self.rootOwner = context.rootOwner.isEmpty ? nil : context.rootOwner
     (self.omitsNames, self.processes) = (context.omitsNames, Set(context.processes))
+    self.devices = Set(context.devices)
+    if context.hasTrash { self.trashRule = TrashRule(context.trash) }
+    for entry in context.keptAccess {
+      let path: TreePath? = try? TreePath(parsing: entry.path)
+      self.keptAccess[path.map { entry.isGroup ? .group($0) : .principal($0) }] = Permission(
+        rawValue: UInt8(entry.permission & 7))
+    }
     self.enterDirectory()
   }
 
@@ -60,8 +80,15 @@ package struct AccessReport: Sendable {
     (report.info, report.file, report.treePath, report.audience) = (info, file, path, inside)
     (report.callerMayWrite, report.callerMayManage) = (false, false)
     report.omitsNames = info.type != .directory && info.linkCount > 1
+    report.trashRule = nil
     report.enterDirectory()
     return report
+  }
+
+  /// Whether the report of an ``entry(_:_:)`` may differ from the one that a process gives.
+  package var isEstimate: Bool {
+    self.omitsNames || !self.keptAccess.isEmpty
+      || self.file.readcapHolders.contains { DeviceClaim.possiblePerson(of: $0) != nil }
   }
 
   /// Whether a share decides about the file, even one that the caller may not see.
@@ -76,22 +103,19 @@ package struct AccessReport: Sendable {
     return SharedFolder(
       path: self.sharePath ?? self.path, manager: share.manager.description,
       writers: share.members.filter(\.mayWrite).map(\.person.description),
-      readers: share.members.filter { !$0.mayWrite }.map(\.person.description))
+      readers: share.members.filter { !$0.mayWrite }.map(\.person.description), isAutomatic: share.isAutomatic)
   }
 
-  /// All callers with access, and the exceptions to groups. People whose group says it all are left out.
+  /// All callers with access, and the exceptions to groups. Leaves out people whose group says it all, and devices
+  /// whose person does.
   package var holders: [AccessHolder] {
-    var subjects: Set<Subject> = Set(Audience.subjects(of: self.file) + [.group(.root)])
-    for audience in [self.audience] + self.otherNames {
-      subjects.formUnion(audience.passage.keys)
-      var people: [TreePath] = Array(audience.keyHolders.keys)
-      if let share = self.file.share ?? audience.share { people += [share.manager] + share.members.map(\.person) }
-      subjects.formUnion(people.map { .principal($0) })
-    }
+    var subjects: Set<Subject> = Set(self.keptAccess.keys.compactMap(\.self))
+    for audience in [self.audience] + self.otherNames { subjects.formUnion(audience.subjects(for: self.file)) }
     let all: [Subject: AccessHolder] = subjects.reduce(into: [:]) { $0[$1] = self.holder($1) }
     let groups: [Subject] = subjects.filter { $0 == .group($0.path) }
     var holders: [AccessHolder] = [self.holder(nil)].filter(\.hasAccess)
     for (subject, holder) in all {
+      if let person = self.person(ofDevice: subject), self.holder(person).reasons == holder.reasons { continue }
       let group: AccessHolder? = Audience.group(around: subject, among: groups).flatMap { all[$0] }
       let differs: Bool = group.map { $0.rights != holder.rights && !holder.isSystem } ?? false
       if differs || !holder.reasons.allSatisfy({ group?.reasons.contains($0) == true }) { holders.append(holder) }
@@ -114,6 +138,10 @@ package struct AccessReport: Sendable {
       notes.append("More people may have access: not all directories above could be examined for you.")
     }
     if self.omitsNames { notes.append("More people may have access through other names of this file (hard links).") }
+    if let folder = self.sharedFolder, folder.isAutomatic {
+      notes.append("\(folder.path) is an automatic share, so that the owners of the files in it get no access.")
+    }
+    if self.isInTrash { notes.append("This is in the trash, which can be closed to people who have access around it.") }
     if self.info.type == .directory {
       notes.append(
         self.isShared
@@ -135,6 +163,13 @@ package struct AccessReport: Sendable {
     return words.isEmpty ? "no person" : words.joined(separator: ", ")
   }
 
+  private var isInTrash: Bool { self.treePath.components.contains(where: \.isInTrash) }
+
+  private func person(ofDevice subject: Subject?) -> Subject? {
+    guard case .principal(let path) = subject, self.devices.contains(path.description) else { return nil }
+    return DeviceClaim.possiblePerson(of: path).map { .principal($0) }
+  }
+
   private var sharePath: String? { self.file.share != nil ? self.path : self.directory(at: self.audience.shareDepth) }
 
   private func directory(at depth: Int) -> String? {
@@ -144,6 +179,7 @@ package struct AccessReport: Sendable {
   /// - Parameter subject: nil for anonymous callers.
   private func holder(_ subject: Subject?) -> AccessHolder {
     var holder: AccessHolder = self.holder(subject, in: self.audience)
+    if !self.keptAccess.isEmpty { self.applyKeptAccess(of: self.person(ofDevice: subject) ?? subject, to: &holder) }
     for audience in self.otherNames {
       let other: AccessHolder = self.holder(subject, in: audience)
       guard other.mayRead && !holder.mayRead || other.mayWrite && !holder.mayWrite else { continue }
@@ -151,6 +187,16 @@ package struct AccessReport: Sendable {
       if !holder.has(.otherName) { holder.reasons.append(.init(cause: .otherName)) }
     }
     return holder
+  }
+
+  private func applyKeptAccess(of subject: Subject?, to holder: inout AccessHolder) {
+    guard !holder.isSystem else { return holder.mayWrite = false }
+    let group: Subject? = subject.flatMap { Audience.group(around: $0, among: self.keptAccess.keys.compactMap(\.self)) }
+    let permission: Permission = self.keptAccess[subject] ?? group.flatMap { self.keptAccess[$0] } ?? []
+    holder.mayRead = permission.contains(.read) || holder.has(.key)
+    holder.mayWrite = permission.contains(.write)
+    holder.mayEnter = holder.mayEnter && permission.contains(.execute)
+    if permission.isEmpty { holder.reasons.removeAll { $0.cause != .key } }
   }
 
   private func holder(_ subject: Subject?, in audience: Audience) -> AccessHolder {
@@ -161,20 +207,26 @@ package struct AccessReport: Sendable {
       case .principal(let path): path.isRoot ? .root : self.processes.contains(path.description) ? .process : .person
       }
     var holder: AccessHolder = AccessHolder(kind: kind, path: subject?.path.description ?? "")
+    // A device acts as its person, and has its own keys in addition.
+    let actor: Subject? = self.person(ofDevice: subject) ?? subject
     let caller: CallerIdentity =
-      subject.map { holder.isSystem ? .process($0.path) : Audience.caller(for: $0) } ?? .anonymous
-    let access: PathAccess = audience.access(of: subject)
-    let isDirectory: Bool = self.file.type == .directory
+      actor.map { holder.isSystem ? .process($0.path) : Audience.caller(for: $0) } ?? .anonymous
+    let keys: [TreePath] = [caller.path, actor == subject ? nil : subject?.path].compactMap(\.self)
+    let access: PathAccess = audience.access(of: actor)
     if kind != .root {
       holder.mayRead = access.permits(.read, by: self.file, for: caller)
-      holder.mayWrite = access.permits(isDirectory ? [.write, .execute] : .write, by: self.file, for: caller)
-      holder.mayEnter = isDirectory && access.entering(self.file, for: caller).isOpen
+      holder.mayWrite = access.permitsWriting(self.file, for: caller)
+      holder.mayEnter = self.file.type == .directory && access.entering(self.file, for: caller).isOpen
       holder.reasons = self.reasons(of: holder, caller, access)
     }
-    if !self.info.isCutOff, let depth = caller.path.flatMap({ audience.keyHolders[$0] }) {
+    if !self.info.isCutOff, let depth = keys.compactMap({ audience.keyHolders[$0] }).min() {
       holder.reasons.append(.init(cause: .key, path: self.directory(at: depth)))
     }
-    if access.holdsKey(of: self.file, caller) { holder.reasons.append(.init(cause: .key, path: self.path)) }
+    var file: DescribedAttributes = self.file
+    file.readcapHolders = keys.contains(where: file.readcapHolders.contains) ? keys : []
+    if access.holdsKey(of: file, caller) {
+      holder.reasons.append(.init(cause: .key, path: self.path))
+    }
     if holder.has(.key) { holder.mayRead = true }
     return holder
   }

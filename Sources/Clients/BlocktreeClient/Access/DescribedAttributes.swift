@@ -8,7 +8,7 @@ struct DescribedAttributes: AccessAttributes, Sendable {
   let type: Inodes.FileType
   let rules: AccessRules
   let share: Share?
-  let readcapHolders: [TreePath]
+  var readcapHolders: [TreePath]
 
   /// Nil if the process described the file with invalid values.
   init?(_ info: FileInfo) {
@@ -21,5 +21,14 @@ struct DescribedAttributes: AccessAttributes, Sendable {
     } catch {
       return nil
     }
+  }
+}
+
+extension PathAccess {
+  /// Whether the caller may write a file, or add files to a directory.
+  func permitsWriting(_ file: DescribedAttributes, for caller: CallerIdentity) -> Bool {
+    guard file.type == .directory else { return self.permits(.write, by: file, for: caller) }
+    let inside: PathAccess = self.entering(file, for: caller)
+    return inside.isOpen && inside.permits([.write, .execute], by: file, for: caller)
   }
 }

@@ -12,8 +12,10 @@ internal import Trust
 struct AccessDescriptions: Sendable {
   private static let otherNamesMax: Int = 16
   private static let otherNamesByteCountMax: Int = 256 << 10
+  private static let keptSubjectsMax: Int = 512
 
   let core: Filesystem
+  let trash: Trash
 
   func stat(
     _ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity
@@ -44,9 +46,7 @@ struct AccessDescriptions: Sendable {
   ) async throws(FilesystemError) -> Blocktree_V1_AccessContext {
     let file: AttributesPart = record.attributes.part
     var context: Blocktree_V1_AccessContext = Blocktree_V1_AccessContext()
-    context.callerMayWrite =
-      self.core.permits(file.type == .directory ? [.write, .execute] : .write, of: record, at: place, for: caller)
-      && (file.type != .directory || place.access.entering(file, for: caller).isOpen)
+    context.callerMayWrite = self.mayWrite(record, at: place, caller)
     context.callerMayManage =
       try await self.core.ownsRootDirectory(caller) || place.access.hasOwnerRights(for: file, caller)
 
@@ -56,10 +56,23 @@ struct AccessDescriptions: Sendable {
     {
       context.path = place.path.description
       context.rootOwner = (way.first ?? record).attributes.part.rules.owner.description
+      // An unreadable rule stays unknown.
+      if let rule = try? await TrashRule(keptSeconds: self.trash.retentionSeconds(at: place)) {
+        context.trash = rule.message
+      }
     } else {
       audience = audience.limited(to: caller, isOpen: place.access.isOpen)
     }
     context.audience = audience.message
+    if place.path.components.contains(where: \.isInTrash) {
+      // The access of other people would tell the caller about hidden directories.
+      let subjects: [AccessEntry.Subject?] =
+        context.path.isEmpty ? [caller.path.map { .principal($0) }] : [nil] + Array(audience.subjects(for: file))
+      if subjects.count > Self.keptSubjectsMax { context.audience.isPartial = true }
+      for subject in subjects.prefix(Self.keptSubjectsMax) {
+        context.keptAccess.append(try await self.keptAccess(of: subject, at: place.path))
+      }
+    }
     var holders: Set<TreePath> = Set(audience.keyHolders.keys).union(file.readcapHolders)
 
     let parents: [FileID] = Set(record.links.part.parents).filter { $0 != way.last?.fileID }.sorted()
@@ -76,7 +89,49 @@ struct AccessDescriptions: Sendable {
       context.omitsNames = context.otherNames.count < parents.count
     }
     context.processes = await self.processes(among: holders).map(\.description)
+    for path in holders.union(file.rules.entries.map(\.subject.path)).sorted() where await self.isDevice(path) {
+      context.devices.append(path.description)
+    }
     return context
+  }
+
+  private func mayWrite(_ record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity) -> Bool {
+    let file: AttributesPart = record.attributes.part
+    guard file.type == .directory else { return self.core.permits(.write, of: record, at: place, for: caller) }
+    return self.core.permits([.write, .execute], of: record, at: place, for: caller)
+      && place.access.entering(file, for: caller).isOpen && !place.path.components.contains(where: \.isInTrash)
+  }
+
+  /// Looks up a file in the trash as a subject would, so that all rules of the trash apply.
+  ///
+  /// - Parameter subject: nil for anonymous callers.
+  private func keptAccess(of subject: AccessEntry.Subject?, at path: TreePath) async throws(FilesystemError)
+    -> Blocktree_V1_AccessEntry
+  {
+    let caller: CallerIdentity = subject.map(Audience.caller) ?? .anonymous
+    var permission: Permission = []
+    do throws(FilesystemError) {
+      let file: Filesystem.ResolvedFile = try await self.core.resolveExistingFile(path, for: caller, follow: false)
+      for wanted in [Permission.read, .execute]
+      where self.core.permits(wanted, of: file.known.record, at: file.place, for: caller) {
+        permission.insert(wanted)
+      }
+      if self.mayWrite(file.known.record, at: file.place, caller) { permission.insert(.write) }
+    } catch {
+      switch error {
+      case .permissionDenied, .notFound: break
+      default: throw error
+      }
+    }
+    return .with {
+      if let subject { ($0.path, $0.isGroup) = (subject.path.description, subject == .group(subject.path)) }
+      $0.permission = UInt32(permission.rawValue)
+    }
+  }
+
+  private func isDevice(_ path: TreePath) async -> Bool {
+    guard DeviceClaim.possiblePerson(of: path) != nil else { return false }
+    return await self.core.credential(of: path)?.device != nil
   }
 
   private static func audience(_ way: [InodeRecord]) -> Audience {

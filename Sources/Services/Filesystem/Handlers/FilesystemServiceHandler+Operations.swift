@@ -59,7 +59,8 @@ extension FilesystemServiceHandler {
       return try await self.performCall(request, context, self.statWithLease(_:_:))
     }
     if request.withAccess, !request.hasKnown, !request.hasLease, request.openFile.isEmpty {
-      return try await self.performCall(request, context, AccessDescriptions(core: self.filesystem).stat(_:_:))
+      return try await self.performCall(
+        request, context, AccessDescriptions(core: self.filesystem, trash: self.parts.trash).stat(_:_:))
     }
     let info = try await self.performCall(request, context, self.stat(_:_:))
     return .with { $0.info = info.message }

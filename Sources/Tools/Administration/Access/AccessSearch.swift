@@ -88,7 +88,7 @@ package struct AccessSearch: Sendable {
           break
         }
         var file: AccessReport? = entry.info.flatMap { directory.entry(entry.name, $0) }
-        if let linked = file, linked.omitsNames { file = (try? await self.client.access(to: linked.path)) ?? linked }
+        if let linked = file, linked.isEstimate { file = (try? await self.client.access(to: linked.path)) ?? linked }
         if file?.omitsNames != false { result.isComplete = false }
         guard let file else { continue }
         result.findings += select(file).map { Finding(path: file.path, holder: $0) }

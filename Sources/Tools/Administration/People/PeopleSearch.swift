@@ -17,17 +17,16 @@ package struct PeopleSearch: Sendable {
   /// A directory that was searched.
   private struct DirectorySearchResult: Sendable {
     var path: RemotePath
-    var info: FileInfo?
-    var parent: FileInfo?
-    /// Whether a directory above is shared.
-    var isBelowShare: Bool = false
+    var access: AccessReport?
+    var parentAccess: AccessReport?
     /// Whether the directory could not be read, although it is not closed to the caller.
     var isUnreadable: Bool = false
     var credentials: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
   }
 
   package func run() async throws -> DomainPeopleList {
-    let root = DirectorySearchResult(path: RemotePath(.root), info: try await self.client.stat("/"))
+    let root = DirectorySearchResult(
+      path: RemotePath(.root), access: try await AccessReport(root: self.client.stat("/")))
     let (looked, isComplete) = try await TreeWalk.run(from: root, directoryCountMax: Self.directoryCountMax) {
       await self.look(into: $0)
     }
@@ -82,8 +81,8 @@ package struct PeopleSearch: Sendable {
       for try await entry in self.client.list(looked.path.text, includesInfo: true) {
         let place = looked.path.appending(entry.name)
         if entry.type == .directory {
-          let isShared: Bool = looked.isBelowShare || looked.info?.share != nil
-          below.append(.init(path: place, info: entry.info, parent: looked.info, isBelowShare: isShared))
+          let access: AccessReport? = entry.info.flatMap { looked.access?.entry(entry.name, $0) }
+          below.append(.init(path: place, access: access, parentAccess: looked.access))
         }
         if entry.type == .credential { looked.credentials.append((place, entry.id)) }
       }
@@ -97,46 +96,25 @@ package struct PeopleSearch: Sendable {
   /// The rights that a person has in a directory as the owner, by the access list, through a group or by a key. Leaves
   /// out rights that the person also has in the parent directory.
   private static func rights(of person: String, in looked: DirectorySearchResult) -> [DomainPeopleList.Right] {
-    guard let info = looked.info else { return [] }
-    let above = looked.parent.map { Set(self.kinds(of: person, $0)) } ?? []
-    return self.kinds(of: person, info).filter { kind in
-      // Below a shared folder, only keys and other shares add rights.
-      info.share != nil || !above.contains(kind) && (kind == .key || !looked.isBelowShare)
-    }.map {
-      DomainPeopleList.Right(directory: looked.path.text, kind: $0)
-    }
+    guard let access = looked.access else { return [] }
+    return self.kinds(of: person, access).filter { kind in
+      access.info.share != nil || looked.parentAccess.map { self.kinds(of: person, $0).contains(kind) } != true
+    }.map { DomainPeopleList.Right(directory: looked.path.text, kind: $0) }
   }
 
-  /// The rights that one directory's owner, access rules, share and keys give a person.
-  package static func kinds(of person: String, _ info: FileInfo) -> [DomainPeopleList.Right.Kind] {
-    // Compare bytes: people whose names look equal may differ.
-    func isPerson(_ path: String) -> Bool { path.utf8.elementsEqual(person.utf8) }
-    if let share = info.share {
-      let roles: [DomainPeopleList.Right.Kind] =
-        isPerson(share.manager)
-        ? [.manager] : share.members.filter { isPerson($0.person) }.map { .member(mayWrite: $0.mayWrite) }
-      return roles + (info.readcaps.contains(where: isPerson) ? [.key] : [])
+  /// A person's rights in a directory, without those that everyone has, or that a share or key above gives.
+  package static func kinds(of person: String, _ access: AccessReport) -> [DomainPeopleList.Right.Kind] {
+    guard let holder = access.holder(at: person) else { return [] }
+    if holder.has(.ownership) { return [.owner] }
+    var kinds: [DomainPeopleList.Right.Kind] = []
+    if let share = access.info.share, holder.has(.share) {
+      // Compare bytes: people whose names look equal may differ.
+      kinds = [share.manager.utf8.elementsEqual(person.utf8) ? .manager : .member(mayWrite: holder.mayWrite)]
+    } else if holder.has(.mode) || holder.has(.list), let all = access.holder(at: "/", isGroup: true),
+      holder.mayRead && !all.mayRead || holder.mayWrite && !all.mayWrite
+    {
+      kinds = [.permission((holder.mayRead ? 4 : 0) | (holder.mayWrite ? 2 : 0) | (holder.mayEnter ? 1 : 0))]
     }
-    if isPerson(info.owner) { return [.owner] }
-    let group = AccessEntry(path: info.group, isGroup: true, permission: UInt8(info.mode.rawValue >> 3 & 7))
-    // Everyone with a credential is a member of `/`. The permissions for others do not apply to members of the group.
-    var common = info.group == "/" ? 0 : UInt8(info.mode.rawValue & 7)
-    var bits: UInt8 = 0
-    for entry in [group] + info.access {
-      if entry.isGroup, entry.path == "/" {
-        common |= entry.permission
-      } else if entry.isGroup ? self.isMember(person, of: entry.path) : isPerson(entry.path) {
-        bits |= entry.permission
-      }
-    }
-    // Leave out permissions that everyone has.
-    var kinds: [DomainPeopleList.Right.Kind] = bits & ~common & 6 != 0 ? [.permission(bits)] : []
-    if info.readcaps.contains(where: isPerson) { kinds.append(.key) }
-    return kinds
-  }
-
-  private static func isMember(_ person: String, of group: String) -> Bool {
-    guard let group = try? TreePath(parsing: group), let person = try? TreePath(parsing: person) else { return false }
-    return group.isAncestor(of: person)
+    return kinds + (holder.reasons.contains { $0.cause == .key && $0.path == access.path } ? [.key] : [])
   }
 }

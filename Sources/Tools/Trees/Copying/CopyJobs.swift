@@ -92,7 +92,7 @@ extension Array where Element: Sendable {
   }
 
   /// Runs `body` for all elements at once, and returns the results in order.
-  func concurrentResults<Value: Sendable>(
+  package func concurrentResults<Value: Sendable>(
     _ body: @escaping @Sendable (Element) async throws -> Value
   ) async -> [Result<Value, any Error>] {
     await withTaskGroup(of: (Int, Result<Value, any Error>).self) { group in

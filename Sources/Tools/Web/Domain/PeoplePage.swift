@@ -79,7 +79,7 @@ package struct PeopleView: Sendable {
       case .key: "has the key of "
       case .manager: "shares "
       case .member(let mayWrite): mayWrite ? "member of " : "read-only member of "
-      case .permission(let bits) where bits & 1 == 0: "has a grant without x for "
+      case .permission(let bits) where bits & 1 == 0: "may only list "
       case .permission(let bits):
         [(4, "read"), (2, "write")].filter { bits & $0.0 != 0 }.map(\.1).joined(separator: " and ") + " "
       }

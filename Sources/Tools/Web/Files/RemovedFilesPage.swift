@@ -12,7 +12,6 @@ struct RemovedFilesPage: Sendable {
 
   func response(_ request: RequestHead) async throws -> Response {
     let entries = try await self.site.client.trash(of: self.path.text, includesInfo: true)
-    // The user may not be allowed to see a directory above, whose setting could apply.
     let kept = try? await self.site.client.removedFileRetentionSeconds(of: self.path)
     let access: AccessReport? = try? await self.site.client.access(to: self.path.text)
     let table = RemovedFilesTable(directory: self.path, entries: entries, isReadOnly: self.site.isReadOnly)
@@ -125,6 +124,11 @@ extension Client {
   ///
   /// - Throws: if the time is unknown.
   func removedFileRetentionSeconds(of directory: WebPath) async throws -> UInt32 {
+    if let rule = try? await self.access(to: directory.text).trashRule {
+      if case .kept(let seconds) = rule { return seconds }
+      return 0
+    }
+    // A process of an earlier release does not send the rule.
     var next: WebPath? = directory
     while let path = next {
       let info = try await self.stat(path.text, followsLink: false)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import BlocktreeClient
 
 /// The answer of `btrpc access`, as a part of a page.
@@ -10,7 +11,10 @@ struct HolderList: Sendable {
   func html() async -> HTML {
     let links: [WebLink]? = await UsableLinks.find(around: self.report.path, self.client).covering(self.report.path)
     let holders: [AccessHolder] = self.report.holders
-    let people: [HTML] = holders.filter { !$0.isSystem }.map { Self.row($0.who, $0.rights, .name($0.why)) }
+    let absent: AbsentPeople = await AbsentPeople(among: holders, self.client)
+    let people: [HTML] = holders.filter { !$0.isSystem }.map(absent.marking).map {
+      Self.row($0.who, $0.rights, .name($0.why))
+    }
     let outsiders: [HTML] = (links ?? []).map { link in
       Self.row(
         "holders of a link", "read",

@@ -17,7 +17,7 @@ struct AccessCommand: ClientCommand {
 
       EXAMPLES:
         btrpc access /team/plan.txt
-        btrpc --json access /team | jq -r '.holders[] | select(.mayWrite).path'
+        btrpc --json access /team | jq -r '.holders[] | select(.mayWrite and .absence == null).path'
       """)
 
   @OptionGroup var options: GlobalOptions

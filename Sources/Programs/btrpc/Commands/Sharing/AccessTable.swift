@@ -37,6 +37,9 @@ struct AccessTable: Encodable {
     } else if report.isShared, report.info.type == .directory {
       self.notes.append("The files inside were not checked, as you may not list them.")
     }
+    let absent: AbsentPeople = await AbsentPeople(among: self.holders + self.inside.map(\.holder), client)
+    self.holders = self.holders.map(absent.marking)
+    for index in self.inside.indices { self.inside[index].holder = absent.marking(self.inside[index].holder) }
     if !report.callerMayManage { self.notes.append("Links by other people may be hidden from you.") }
     do {
       let links: [WebLink] = client.profile.path == nil ? [] : try await client.webLinks(around: report.path)
