@@ -18,6 +18,10 @@ PROXY_PORT = 17700
 class Domain:
     """A domain that keeps removed and replaced files."""
 
+    #: The start of the scenarios' paths.
+    TOP = ""
+    _CLIENT_PROFILE = "node1/profile"
+
     def __init__(self, programs: Path, folder: Path) -> None:
         self._programs = programs
         self._folder = folder
@@ -40,7 +44,7 @@ class Domain:
             self._kill(process)
 
     def copy_profile(self, target: Path) -> None:
-        shutil.copytree(self._folder / "node1/profile", target, ignore=shutil.ignore_patterns("*members.json*"))
+        shutil.copytree(self._folder / self._CLIENT_PROFILE, target, ignore=shutil.ignore_patterns("*members.json*"))
 
     def address(self, process: str) -> str:
         return self._addresses[process]
@@ -107,6 +111,19 @@ class ProxiedDomain(Domain):
     def copy_profile(self, target: Path) -> None:
         super().copy_profile(target)
         name_processes(target, {"/node1": f"{self._host}:{PROXY_PORT}"})
+
+
+class SharingDomain(ProxiedDomain):
+    """The client is a mere member of a share, two levels below a closed directory."""
+
+    TOP = "/closed/hidden/share"
+    _CLIENT_PROFILE = "member"
+
+    def create(self) -> None:
+        super().create()
+        self.btrpc("user", "add", "/member", "--create-profile", self._folder / self._CLIENT_PROFILE)
+        self.btrpc("mkdir", "-p", "-m", "0700", self.TOP)
+        self.btrpc("share", "add", self.TOP, "/member")
 
 
 class ReplicatedDomain(Domain):

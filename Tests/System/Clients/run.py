@@ -3,6 +3,7 @@
 
 import argparse
 import contextlib
+import dataclasses
 import itertools
 import os
 import re
@@ -14,7 +15,7 @@ import time
 import traceback
 from pathlib import Path
 
-from domains import Domain
+from domains import Domain, SharingDomain
 from scenarios import TABLE, Scenario
 from scene import Scene
 
@@ -35,11 +36,15 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--programs", type=Path, required=True, metavar="DIR", help="the folder of btnode and btrpc")
     parser.add_argument("--only", default="", metavar="PATTERN", help="a regular expression for names of scenarios")
+    parser.add_argument("--member", metavar="PATTERN", help="repeat these scenarios as a member of a share")
     parser.add_argument("drivers", nargs="+", type=shlex.split, metavar="DRIVER", help="a command that starts a driver")
     options = parser.parse_args()
     chosen = [scenario for scenario in TABLE if re.search(options.only, scenario.play.__name__)]
     if not chosen:
         parser.error(f"no scenario matches {options.only}")
+    if options.member is not None:
+        repeated = [each for each in chosen if each.suits_member and re.search(options.member, each.play.__name__)]
+        chosen += [dataclasses.replace(each, domain=SharingDomain) for each in repeated]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     outcomes = []
@@ -54,7 +59,7 @@ def main() -> int:
         for number, (command, scenario) in enumerate(itertools.product(options.drivers, chosen)):
             start = time.monotonic()
             outcomes.append(play(scenario, domains[scenario.domain], Path(scratch, f"scene{number}"), command))
-            name = f"{Path(command[-1]).name}: {scenario.play.__name__}"
+            name = f"{Path(command[-1]).name}: {scenario.play.__name__} {scenario.domain.TOP}".strip()
             print(f"{outcomes[-1]:7} {time.monotonic() - start:5.1f} s  {name}", flush=True)
     print(", ".join(f"{outcomes.count(outcome)} {outcome}" for outcome in sorted(set(outcomes))))
     return int("FAILED" in outcomes)

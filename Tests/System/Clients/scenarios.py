@@ -32,13 +32,16 @@ class Scenario:
     play: Play
     domain: type[Domain]
     needs_fuse: bool
+    suits_member: bool
 
 
 TABLE: list[Scenario] = []
 
 
-def scenario(domain: type[Domain] = ProxiedDomain, *, needs_fuse: bool = False) -> Callable[[Play], None]:
-    return lambda play: TABLE.append(Scenario(play, domain, needs_fuse))
+def scenario(
+    domain: type[Domain] = ProxiedDomain, *, needs_fuse: bool = False, needs_owner: bool = False
+) -> Callable[[Play], None]:
+    return lambda play: TABLE.append(Scenario(play, domain, needs_fuse, domain is ProxiedDomain and not needs_owner))
 
 
 # Paths and redirects
@@ -249,7 +252,7 @@ def unanswered_change_may_be_done(scene: Scene, _: Driver) -> None:
     change.fails(may_be_done=True)
 
 
-@scenario()
+@scenario(needs_owner=True)
 def expired_call_may_be_done(scene: Scene, client: Driver) -> None:
     host = scene.host(client)
     connect_impatiently(scene).start("call", "/", service=scene.service, text="pause").fails(may_be_done=True)
@@ -537,7 +540,7 @@ def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> N
 # Messages
 
 
-@scenario()
+@scenario(needs_owner=True)
 def sent_messages_are_handled_in_order(scene: Scene, client: Driver) -> None:
     host = scene.host(client)
     texts = ["pause", *map(str, range(20))]
@@ -548,7 +551,7 @@ def sent_messages_are_handled_in_order(scene: Scene, client: Driver) -> None:
     expect_equal(host.events("handled", 1 + len(texts)), ["ready", *texts])
 
 
-@scenario()
+@scenario(needs_owner=True)
 def busy_service_refuses_messages_and_loses_none(scene: Scene, client: Driver) -> None:
     host = scene.host(client)
     client.do("send", "/", service=scene.service, text="pause")
@@ -562,7 +565,7 @@ def busy_service_refuses_messages_and_loses_none(scene: Scene, client: Driver) -
     expect_equal([int(text) for text in host.events("handled", 2 + count)[2:]], list(range(count)))
 
 
-@scenario()
+@scenario(needs_owner=True)
 def failed_calls_leave_the_service_running(scene: Scene, client: Driver) -> None:
     scene.host(client)
     for text in ["large", "refuse"]:
@@ -571,7 +574,7 @@ def failed_calls_leave_the_service_running(scene: Scene, client: Driver) -> None
     expect_equal(client.do("call", "/", service=scene.service, text="x" * MIB), "x" * MIB)
 
 
-@scenario()
+@scenario(needs_owner=True)
 def interrupted_call_is_not_retried(scene: Scene, client: Driver) -> None:
     host = scene.host(client)
     call = client.start("call", "/", service=scene.service, text="pause")
@@ -583,7 +586,7 @@ def interrupted_call_is_not_retried(scene: Scene, client: Driver) -> None:
     expect_equal(len(host.events("paused")), 1)
 
 
-@scenario()
+@scenario(needs_owner=True)
 def hosting_needs_a_process(scene: Scene, client: Driver) -> None:
     client.start("host", scene.directory, service=scene.service).fails("PEER_UNREACHABLE")
 

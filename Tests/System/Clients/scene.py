@@ -20,7 +20,7 @@ class Scene(contextlib.ExitStack):
         self.domain = domain
         self.folder = folder
         self.service = folder.name
-        self.directory = f"/{folder.name}"
+        self.directory = f"{domain.TOP}/{folder.name}"
         #: A path in the directory. The file does not exist at first.
         self.file = f"{self.directory}/file"
         self._command = command

@@ -18,8 +18,9 @@ struct ClientScenarioTests {
     ]
     let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
     let commands = drivers.map { words in words.map { "\"\($0)\"" }.joined(separator: " ") }
+    let asMember = usually("refusals|names_once|all_sizes|kept|permanent|unchanged|locks|outage|offline", soak: ".")
     let end = try await Program(
-      python, [path("Tests/System/Clients/run.py"), "--programs", programs] + commands,
+      python, [path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + commands,
       environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
     ).end(within: .seconds(18 * 60))
     let report = end.lines.filter { !$0.hasPrefix("ok ") }.joined(separator: "\n")

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Runs the program against a real node, as people and scripts do.
-@Suite("btrpc", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct CommandTests {
   private let scene: Scene
   /// The directory of the program's local files.
@@ -20,9 +20,9 @@ struct CommandTests {
 
   // MARK: Files
 
-  @Test("btrpc copies a directory tree there and back, with links, modes and times")
-  func trees() async throws {
-    try await self.shell(
+  @Test("btrpc copies a directory tree there and back, with links, modes and times", arguments: Workplace.allCases)
+  func trees(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
       mkdir -p tree/sub/deep 'tree/a b/é'
       head -c 300000 /dev/urandom > tree/large
@@ -36,40 +36,41 @@ struct CommandTests {
       chmod 0700 tree/sub/deep
       touch --date 2001-02-03T04:05:06.789 tree/sub/3 tree/sub/deep
 
-      btrpc mkdir /trees
-      btrpc put -r tree /trees
-      btrpc get -r /trees/tree back
+      btrpc mkdir \(top)/trees
+      btrpc put -r tree \(top)/trees
+      btrpc get -r \(top)/trees/tree back
       diff --recursive --no-dereference tree back
       list() { (cd $1 && find . -printf '%P %y %m %l ' -type f,d -printf '%T@' , -printf '\\n' | sort); }
       list tree > before
       list back > after
       diff before after
 
-      btrpc put tree/large tree/empty /trees
+      btrpc put tree/large tree/empty \(top)/trees
       mkdir some
-      btrpc get /trees/large /trees/empty some
+      btrpc get \(top)/trees/large \(top)/trees/empty some
       cmp some/large tree/large
       test -f some/empty
-      btrpc put -r tree /trees   # Once more, over what is there.
+      btrpc put -r tree \(top)/trees   # Once more, over what is there.
       """)
   }
 
-  @Test("'get -r' adds files to existing directories, and leaves their permissions alone")
-  func existingDirectories() async throws {
-    try await self.shell(
+  @Test(
+    "'get -r' adds files to existing directories, and leaves their permissions alone", arguments: Workplace.allCases)
+  func existingDirectories(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p -m 0755 /merged/closed /merged/new
-      echo text | btrpc put - /merged/closed/file
+      btrpc mkdir -p -m 0755 \(top)/merged/closed \(top)/merged/new
+      echo text | btrpc put - \(top)/merged/closed/file
       mkdir -m 0700 merged merged/closed
-      btrpc get -r /merged .
+      btrpc get -r \(top)/merged .
       test "$(stat --format %a merged merged/closed merged/new | xargs)" = '700 700 755'
       test "$(cat merged/closed/file)" = text
       """)
   }
 
-  @Test("'put -r' makes a stored tree equal to the local one, the second time, too")
-  func again() async throws {
-    try await self.shell(
+  @Test("'put -r' makes a stored tree equal to the local one, the second time, too", arguments: Workplace.allCases)
+  func again(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
       mkdir -p l/objects l/closed
       echo x > l/objects/1
@@ -85,38 +86,39 @@ struct CommandTests {
       touch --no-dereference --date 2001-02-03T12:00Z l/conf
       chmod 0555 l/closed
 
-      btrpc mkdir /again
-      echo shared | btrpc put - /again/shared
-      btrpc put -r l /again/new/
-      btrpc put -r l/. /again/new   # Once more: its owner may not write all of it.
-      test "$(btrpc --json stat /again/new/objects/2 | grep --only-matching '"links" : 2')"
-      btrpc --json stat /again/new/closed/f | grep --quiet '"modified" : "1970-01-01T00:00:00.000000000Z"'
-      btrpc --json stat /again/new/objects | grep --quiet '"modified" : "2400-01-01'
-      btrpc --json stat /again/new/conf | grep --quiet '"modified" : "2001-02-03'
-      btrpc --json stat /again/new/closed | grep --quiet '"mode" : "0555"'
-      test "$(btrpc cat "/again/new/caf$(printf '\\351')")" = bytes
-      btrpc ls /again/new | cmp - <(LC_ALL=C ls l)
-      test "$(btrpc cat --offset 1073741820 /again/new/image | tr '\\0' 0)" = 0000end
+      btrpc mkdir \(top)/again
+      echo shared | btrpc put - \(top)/again/shared
+      btrpc put -r l \(top)/again/new/
+      btrpc put -r l/. \(top)/again/new   # Once more: its owner may not write all of it.
+      test "$(btrpc --json stat \(top)/again/new/objects/2 | grep --only-matching '"links" : 2')"
+      btrpc --json stat \(top)/again/new/closed/f | grep --quiet '"modified" : "1970-01-01T00:00:00.000000000Z"'
+      btrpc --json stat \(top)/again/new/objects | grep --quiet '"modified" : "2400-01-01'
+      btrpc --json stat \(top)/again/new/conf | grep --quiet '"modified" : "2001-02-03'
+      btrpc --json stat \(top)/again/new/closed | grep --quiet '"mode" : "0555"'
+      test "$(btrpc cat "\(top)/again/new/caf$(printf '\\351')")" = bytes
+      btrpc ls \(top)/again/new | cmp - <(LC_ALL=C ls l)
+      test "$(btrpc cat --offset 1073741820 \(top)/again/new/image | tr '\\0' 0)" = 0000end
 
       rm l/conf
       echo mine > l/conf
-      btrpc put -r l/. /again/new
-      test "$(btrpc cat /again/shared /again/new/conf | xargs)" = 'shared mine'
+      btrpc put -r l/. \(top)/again/new
+      test "$(btrpc cat \(top)/again/shared \(top)/again/new/conf | xargs)" = 'shared mine'
       chmod 0755 l/closed
       """)
   }
 
-  @Test("btrpc copies what it can of a tree, and names the rest")
-  func left() async throws {
-    try await self.shell("mkdir -p p/d q; echo 1 > p/a; echo 2 > p/d/z; mkfifo p/pipe; echo 3 > q/a; btrpc mkdir /left")
+  @Test("btrpc copies what it can of a tree, and names the rest", arguments: Workplace.allCases)
+  func left(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
+      "mkdir -p p/d q; echo 1 > p/a; echo 2 > p/d/z; mkfifo p/pipe; echo 3 > q/a; btrpc mkdir \(top)/left")
     let long = String(repeating: "\\351", count: 200)
-    let copy = try await self.run("echo 4 > p/d/\"$(printf '\(long)')\"; btrpc put -r p /left")
+    let copy = try await top.shell(self.scratch).run("echo 4 > p/d/\"$(printf '\(long)')\"; btrpc put -r p \(top)/left")
     #expect(copy.status == 1)
     #expect(copy.errors.contains("longer than 255 bytes") && copy.errors.contains("a pipe was left out: p/pipe"))
-    #expect(try await self.shell("btrpc cat /left/p/a /left/p/d/z") == "1\n2\n")
-    let both = try await self.run("btrpc put p/a q/a /left")
-    #expect(both.status == 1 && both.errors.contains("as it would overwrite /left/a, which was just written"))
-    #expect(try await self.shell("btrpc cat /left/a") == "1\n")
+    #expect(try await top.shell(self.scratch).succeed("btrpc cat \(top)/left/p/a \(top)/left/p/d/z") == "1\n2\n")
+    let both = try await top.shell(self.scratch).run("btrpc put p/a q/a \(top)/left")
+    #expect(both.status == 1 && both.errors.contains("as it would overwrite \(top)/left/a, which was just written"))
+    #expect(try await top.shell(self.scratch).succeed("btrpc cat \(top)/left/a") == "1\n")
   }
 
   @Test("a file that belongs to a group of this machine is not opened to the whole domain")
@@ -162,69 +164,70 @@ struct CommandTests {
       """)
   }
 
-  @Test("btrpc makes no local setuid file from one in the domain")
-  func setuid() async throws {
-    try await self.shell(
+  @Test("btrpc makes no local setuid file from one in the domain", arguments: Workplace.allCases)
+  func setuid(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
       mkdir set
       echo >> set/file
-      btrpc mkdir /set
-      btrpc put set/file /set
-      btrpc chmod 6755 /set/file
-      btrpc chmod 3777 /set
-      btrpc --json stat /set/file | grep --quiet '"mode" : "6755"'
-      btrpc get -r /set got
-      btrpc get -p /set/file kept
-      head -c 300000 /dev/zero | btrpc put -m 4755 - /set/large
-      btrpc chmod 4755 /set/large
-      btrpc get -p /set/large large
+      btrpc mkdir \(top)/set
+      btrpc put set/file \(top)/set
+      btrpc chmod 6755 \(top)/set/file
+      btrpc chmod 3777 \(top)/set
+      btrpc --json stat \(top)/set/file | grep --quiet '"mode" : "6755"'
+      btrpc get -r \(top)/set got
+      btrpc get -p \(top)/set/file kept
+      head -c 300000 /dev/zero | btrpc put -m 4755 - \(top)/set/large
+      btrpc chmod 4755 \(top)/set/large
+      btrpc get -p \(top)/set/large large
       test "$(stat --format %a got got/file kept large | xargs)" = '777 755 755 755'
       """)
   }
 
-  @Test("btrpc copies from standard input and to standard output")
-  func streams() async throws {
-    try await self.shell(
+  @Test("btrpc copies from standard input and to standard output", arguments: Workplace.allCases)
+  func streams(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
       head -c 300000 /dev/urandom > large
-      btrpc put -m 0600 - /stream < large
-      btrpc cat /stream | cmp - large
-      btrpc get /stream - | cmp - large
-      btrpc cat --offset 299990 --count 100 /stream | cmp - <(tail -c 10 large)
-      printf one | btrpc put - /one
-      printf two | btrpc put - /two
-      test "$(btrpc cat /one /two)" = onetwo
-      : | btrpc put - /one
-      btrpc cat /one | cmp - /dev/null
+      btrpc put -m 0600 - \(top)/stream < large
+      btrpc cat \(top)/stream | cmp - large
+      btrpc get \(top)/stream - | cmp - large
+      btrpc cat --offset 299990 --count 100 \(top)/stream | cmp - <(tail -c 10 large)
+      printf one | btrpc put - \(top)/one
+      printf two | btrpc put - \(top)/two
+      test "$(btrpc cat \(top)/one \(top)/two)" = onetwo
+      : | btrpc put - \(top)/one
+      btrpc cat \(top)/one | cmp - /dev/null
       """)
     // btrpc reports no error when its reader goes away.
-    let end = try await self.run("btrpc cat /stream | head -c 1 > first; exit ${PIPESTATUS[0]}")
+    let end = try await top.shell(self.scratch).run(
+      "btrpc cat \(top)/stream | head -c 1 > first; exit ${PIPESTATUS[0]}")
     #expect(end.errors.isEmpty)
   }
 
-  @Test("btrpc makes, renames, links and removes files")
-  func names() async throws {
-    try await self.shell(
+  @Test("btrpc makes, renames, links and removes files", arguments: Workplace.allCases)
+  func names(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p -m 0750 /names/a/b
-      printf 1 | btrpc put - /names/1
-      printf 2 | btrpc put - /names/2
-      btrpc mv /names/1 /names/2
-      test "$(btrpc cat /names/2)" = 1
-      btrpc mv /names/2 /names/a
-      btrpc ln /names/a/2 /names/hard
-      btrpc ln -s a/2 /names/soft
-      test "$(btrpc cat /names/hard /names/soft)" = 11
-      btrpc ln -s -f a /names/soft
-      printf 3 | btrpc put - '/names/a/3 %'
-      btrpc mkdir /named
-      btrpc ln "bt://\(self.scene.owner.domain)/names/a/3%20%25" /named
-      test "$(btrpc ls /named)" = '3 %'
-      btrpc rm '/names/a/3 %'
+      btrpc mkdir -p -m 0750 \(top)/names/a/b
+      printf 1 | btrpc put - \(top)/names/1
+      printf 2 | btrpc put - \(top)/names/2
+      btrpc mv \(top)/names/1 \(top)/names/2
+      test "$(btrpc cat \(top)/names/2)" = 1
+      btrpc mv \(top)/names/2 \(top)/names/a
+      btrpc ln \(top)/names/a/2 \(top)/names/hard
+      btrpc ln -s a/2 \(top)/names/soft
+      test "$(btrpc cat \(top)/names/hard \(top)/names/soft)" = 11
+      btrpc ln -s -f a \(top)/names/soft
+      printf 3 | btrpc put - '\(top)/names/a/3 %'
+      btrpc mkdir \(top)/named
+      btrpc ln "bt://\(top.scene.owner.domain)\(top)/names/a/3%20%25" \(top)/named
+      test "$(btrpc ls \(top)/named)" = '3 %'
+      btrpc rm '\(top)/names/a/3 %'
       """)
     #expect(
-      try await self.shell("btrpc tree /names") == """
-        /names
+      try await top.shell(self.scratch).succeed("btrpc tree \(top)/names") == """
+        \(top)/names
         ├── a
         │   ├── 2
         │   └── b
@@ -234,15 +237,17 @@ struct CommandTests {
         2 directories, 3 files
 
         """)
-    #expect(try await self.shell("btrpc ls /names /names/a") == "/names:\na\nhard\nsoft\n\n/names/a:\n2\nb\n")
-    try await self.shell(
+    #expect(
+      try await top.shell(self.scratch).succeed("btrpc ls \(top)/names \(top)/names/a")
+        == "\(top)/names:\na\nhard\nsoft\n\n\(top)/names/a:\n2\nb\n")
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc rm /names/soft
-      btrpc rm -d /names/a/b
-      btrpc rm -r /names
-      btrpc rm -f /names
+      btrpc rm \(top)/names/soft
+      btrpc rm -d \(top)/names/a/b
+      btrpc rm -r \(top)/names
+      btrpc rm -f \(top)/names
       """)
-    #expect(try await self.run("btrpc stat /names").status == 1)
+    #expect(try await top.shell(self.scratch).run("btrpc stat \(top)/names").status == 1)
   }
 
   private struct File: Decodable {
@@ -333,24 +338,24 @@ struct CommandTests {
     }
   }
 
-  @Test("Names that differ only in the encoding of an accent are different files")
-  func accents() async throws {
-    try await self.shell(
+  @Test("Names that differ only in the encoding of an accent are different files", arguments: Workplace.allCases)
+  func accents(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       #"""
       one=$(printf 'Caf\303\251') other=$(printf 'Cafe\314\201')
       mkdir -p accents/"$one".d accents/"$other".d
       printf 1 > accents/"$one"; printf 2 > accents/"$other"
       printf 3 > accents/"$one".d/f; printf 4 > accents/"$other".d/f
-      btrpc put -r accents /accents
-      btrpc get -r /accents back
+      btrpc put -r accents \#(top)/accents
+      btrpc get -r \#(top)/accents back
       diff -r accents back
-      btrpc mkdir /accents/moved
-      btrpc mv "/accents/$one" "/accents/$other" /accents/moved
-      test "$(btrpc cat "/accents/moved/$one" "/accents/moved/$other")" = 12
-      btrpc ln -f "/accents/moved/$one" "/accents/moved/$other"
-      test "$(btrpc cat "/accents/moved/$other")" = 1
-      btrpc rm "/accents/moved/$one"
-      test "$(btrpc ls /accents/moved)" = "$other"
+      btrpc mkdir \#(top)/accents/moved
+      btrpc mv "\#(top)/accents/$one" "\#(top)/accents/$other" \#(top)/accents/moved
+      test "$(btrpc cat "\#(top)/accents/moved/$one" "\#(top)/accents/moved/$other")" = 12
+      btrpc ln -f "\#(top)/accents/moved/$one" "\#(top)/accents/moved/$other"
+      test "$(btrpc cat "\#(top)/accents/moved/$other")" = 1
+      btrpc rm "\#(top)/accents/moved/$one"
+      test "$(btrpc ls \#(top)/accents/moved)" = "$other"
       """#)
   }
 
@@ -363,24 +368,26 @@ struct CommandTests {
     }
   }
 
-  @Test("btrpc shows and verifies the stored sectors of a file")
-  func sectors() async throws {
-    try await self.shell(
+  @Test("btrpc shows and verifies the stored sectors of a file", arguments: Workplace.allCases)
+  func sectors(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      head -c 10000 /dev/zero | btrpc put - /sectors
-      btrpc sector read /sectors --index 0 --count 3 --output sealed
+      head -c 10000 /dev/zero | btrpc put - \(top)/sectors
+      btrpc sector read \(top)/sectors --index 0 --count 3 --output sealed
       test $(stat --format %s sealed) = 12288
       test $(tr -d '\\0' < sealed | wc -c) -gt 12000   # Nothing of what was written can be seen.
-      btrpc sector read /sectors --index 1 | cmp - <(tail -c +4097 sealed | head -c 4096)
-      btrpc sector inode /sectors | grep --quiet /owner
+      btrpc sector read \(top)/sectors --index 1 | cmp - <(tail -c +4097 sealed | head -c 4096)
+      btrpc sector inode \(top)/sectors | grep --quiet \(top.person)
       """)
-    let blocks = try await self.run("btrpc sector read --json /sectors --index 2 --count 2").json([Block].self)
+    let blocks = try await top.shell(self.scratch).run("btrpc sector read --json \(top)/sectors --index 2 --count 2")
+      .json([Block].self)
     #expect(blocks.map(\.index) == [2, 3] && blocks.map(\.isHole) == [false, true])
     #expect(blocks.first?.bytes.count == 4_096)
-    let reports = try await self.run("btrpc sector verify --json /sectors /").json([Report].self)
+    let reports = try await top.shell(self.scratch).run("btrpc sector verify --json \(top)/sectors \(top)/").json(
+      [Report].self)
     #expect(reports.map(\.isGood) == [true, true] && reports.first?.sectors == 3)
     #expect(reports.first?.signers.isEmpty == false)
-    _ = try await self.run("btrpc sector inode --json /sectors").json(Anything.self)
+    _ = try await top.shell(self.scratch).run("btrpc sector inode --json \(top)/sectors").json(Anything.self)
   }
 
   @Test("btrpc makes any call of the schema, with JSON in and out")

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Runs all well-behaved clients with one node.
-@Suite("Clients in other languages", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("Clients in other languages", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct OtherLanguageTests {}
 
 extension OtherLanguageTests {
@@ -63,14 +63,18 @@ extension OtherLanguageTests {
       #expect(try await Scene.current.checks("package.py") == Self.checks)
     }
 
-    @Test("the package works with forks, file objects and fsspec")
-    func ecosystem() async throws {
-      let scene = try Scene.current
+    @Test("the package works with forks, file objects and fsspec", arguments: Workplace.allCases)
+    func ecosystem(top: Workplace) async throws {
+      let scene = try top.scene
       var environment = scene.pythonEnvironment
-      environment["BLOCKTREE_PROFILE"] = "\(scene.directory)/node/profile"
+      environment["BLOCKTREE_PROFILE"] = try top.profile
+      environment["TEST_FOLDER"] = "\(top)"
+      // A member may not host services in the root directory.
+      let choice = top == .root ? "" : usually("test_fsspec or test_moves or test_locks", soak: "not test_forks")
       let options = ["--quiet", "--tb=short", "-p", "no:cacheprovider", "--basetemp=\(scene.directory)/pytest"]
       let end = try await Program.run(
-        Installed.python, ["-m", "pytest", "\(Installed.clients)/python/ecosystem"] + options, environment: environment)
+        Installed.python, ["-m", "pytest", "\(Installed.clients)/python/ecosystem", "-k", choice] + options,
+        environment: environment)
       #expect(end.status == 0, "\(end.output)\(end.errors)")
     }
 

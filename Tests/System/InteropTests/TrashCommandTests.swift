@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Removes and restores files as people and scripts do, against a real node.
-@Suite("btrpc for the trash", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc for the trash", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct TrashCommandTests {
   private let scene: Scene
   private let scratch: Scratch
@@ -38,61 +38,62 @@ struct TrashCommandTests {
     var trashItems: UInt64?
   }
 
-  private func items(_ path: String) async throws -> [Item] {
-    try await self.owner.run("btrpc --json trash list \(path)").json([Item].self)
+  private func items(as top: Workplace = .root, _ path: String) async throws -> [Item] {
+    try await top.shell(self.scratch).run("btrpc --json trash list \(path)").json([Item].self)
   }
 
-  @Test("removed files and directories can be restored, and replace nothing")
-  func restored() async throws {
-    try await self.owner.succeed(
+  @Test("removed files and directories can be restored, and replace nothing", arguments: Workplace.allCases)
+  func restored(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p /back/tree/sub
-      btrpc trash keep /back 30d
-      btrpc stat /back | grep 'kept for 30d'
-      for number in 1 2 3; do echo $number | btrpc put - /back/file; btrpc rm /back/file; done
-      echo deep | btrpc put - /back/tree/sub/file
-      btrpc rm /back/tree/sub/file
-      echo new | btrpc put - /back/tree/sub/other
-      btrpc rm -r /back/tree
-      test -z "$(btrpc ls /back)"
+      btrpc mkdir -p \(top)/back/tree/sub
+      btrpc trash keep \(top)/back 30d
+      btrpc stat \(top)/back | grep 'kept for 30d'
+      for number in 1 2 3; do echo $number | btrpc put - \(top)/back/file; btrpc rm \(top)/back/file; done
+      echo deep | btrpc put - \(top)/back/tree/sub/file
+      btrpc rm \(top)/back/tree/sub/file
+      echo new | btrpc put - \(top)/back/tree/sub/other
+      btrpc rm -r \(top)/back/tree
+      test -z "$(btrpc ls \(top)/back)"
       """)
-    let items = try await self.items("/back")
-    let tree = "/back/tree"
-    let inside = try await self.owner.run("btrpc trash restore \(tree)/sub/other")
+    let items = try await self.items(as: top, "\(top)/back")
+    let tree = "\(top)/back/tree"
+    let inside = try await top.shell(self.scratch).run("btrpc trash restore \(tree)/sub/other")
     #expect(inside.status == 1 && inside.errors.contains("removed together with \(tree); restore that"), "\(inside)")
-    #expect(items.map(\.path) == ["/back/file", "/back/file", "/back/file", "\(tree)/sub/file", tree])
     #expect(
-      items.map(\.type) == ["file", "file", "file", "file", "directory"] && items.allSatisfy { $0.owner == "/owner" })
-    let gone = try await self.owner.run("btrpc trash restore \(tree)/sub/file")
+      items.map(\.path) == ["\(top)/back/file", "\(top)/back/file", "\(top)/back/file", "\(tree)/sub/file", tree])
+    #expect(
+      items.map(\.type) == ["file", "file", "file", "file", "directory"] && items.allSatisfy { $0.owner == top.person })
+    let gone = try await top.shell(self.scratch).run("btrpc trash restore \(tree)/sub/file")
     #expect(gone.status == 1 && gone.errors.contains("restore that first, or name another path"), "\(gone)")
-    try await self.owner.succeed(
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc trash restore \(tree)/sub/file --to /back/deep
-      test "$(btrpc cat /back/deep)" = deep
+      btrpc trash restore \(tree)/sub/file --to \(top)/back/deep
+      test "$(btrpc cat \(top)/back/deep)" = deep
       btrpc trash restore \(tree)
       test "$(btrpc cat \(tree)/sub/other)" = new
-      btrpc trash restore /back/file
-      test "$(btrpc cat /back/file)" = 3
+      btrpc trash restore \(top)/back/file
+      test "$(btrpc cat \(top)/back/file)" = 3
       """)
-    let taken = try await self.owner.run("btrpc trash restore /back/file")
+    let taken = try await top.shell(self.scratch).run("btrpc trash restore \(top)/back/file")
     #expect(taken.status == 1 && taken.errors.contains("nothing was restored, as the name is taken"), "\(taken)")
-    try await self.owner.succeed(
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc trash restore /back/file --id \(items[0].id) --to /back/tree
+      btrpc trash restore \(top)/back/file --id \(items[0].id) --to \(top)/back/tree
       test "$(btrpc cat \(tree)/file)" = 1
-      btrpc trash restore /back/file --to /back/second
-      test "$(btrpc cat /back/second)" = 2
+      btrpc trash restore \(top)/back/file --to \(top)/back/second
+      test "$(btrpc cat \(top)/back/second)" = 2
       """)
-    #expect(try await self.items("/back").isEmpty)
+    #expect(try await self.items(as: top, "\(top)/back").isEmpty)
   }
 
-  @Test("a tree that was removed name by name comes back, without earlier removals")
-  func tree() async throws {
-    try await self.owner.succeed(
+  @Test("a tree that was removed name by name comes back, without earlier removals", arguments: Workplace.allCases)
+  func tree(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p /named/tree/sub
-      btrpc trash keep /named 1d
-      t=/named/tree
+      btrpc mkdir -p \(top)/named/tree/sub
+      btrpc trash keep \(top)/named 1d
+      t=\(top)/named/tree
       echo old | btrpc put - $t/old
       btrpc rm $t/old
       for file in a a sub/b; do echo $file | btrpc put - $t/$file; done
@@ -107,31 +108,32 @@ struct TrashCommandTests {
       """)
   }
 
-  @Test("versions are told from removed files")
-  func kinds() async throws {
-    try await self.owner.succeed(
+  @Test("versions are told from removed files", arguments: Workplace.allCases)
+  func kinds(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p /kinds/desk
-      btrpc trash keep /kinds 1d
-      f=/kinds/desk/letter
+      btrpc mkdir -p \(top)/kinds/desk
+      btrpc trash keep \(top)/kinds 1d
+      f=\(top)/kinds/desk/letter
       echo unrelated | btrpc put - $f
       btrpc rm $f
       for text in first draft final; do echo $text | btrpc put - $f; done
-      btrpc ln -s ../kinds/desk/letter /kinds/link
-      test "$(btrpc versions /kinds/link 2> notes | wc -l)" = 3
+      btrpc ln -s ../kinds/desk/letter \(top)/kinds/link
+      test "$(btrpc versions \(top)/kinds/link 2> notes | wc -l)" = 3
       grep '1 item of other files' notes
       test "$(btrpc trash list $f | grep --only-matching '^Re[a-z]*' | xargs)" = 'Removed Replaced'
       test "$(btrpc versions $f --show $(btrpc trash list $f | awk 'NR == 2 { print $6 }'))" = unrelated
-      btrpc rm -r /kinds/desk
-      btrpc trash restore $f --to /kinds/letter
-      test "$(btrpc cat /kinds/letter)" = final
-      btrpc trash restore /kinds/letter --to /kinds/draft | grep 'a former version'
-      btrpc rm --permanent /kinds/letter
-      btrpc trash list /kinds/letter | grep 'no removed files'
-      btrpc chmod 600 /kinds/draft
-      echo public | btrpc put - /kinds/draft
-      btrpc chmod 644 /kinds/draft
-      btrpc versions /kinds/draft --restore last 2>&1 | grep 'fewer users have access'
+      btrpc rm -r \(top)/kinds/desk
+      btrpc trash restore $f --to \(top)/kinds/letter
+      test "$(btrpc cat \(top)/kinds/letter)" = final
+      btrpc trash restore \(top)/kinds/letter --to \(top)/kinds/draft | grep 'a former version'
+      btrpc rm --permanent \(top)/kinds/letter
+      btrpc trash list \(top)/kinds/letter | grep 'no removed files'
+      btrpc chmod 600 \(top)/kinds/draft
+      echo public | btrpc put - \(top)/kinds/draft
+      btrpc chmod 644 \(top)/kinds/draft
+      btrpc versions \(top)/kinds/draft --restore last 2> notes
+      test $(grep --count 'fewer users have access' notes) = \(top == .root ? 1 : 0)
       """)
   }
 
@@ -178,30 +180,31 @@ struct TrashCommandTests {
     #expect(try await self.items("/partly").map(\.path) == ["/partly/file", "/partly/closed/file"])
   }
 
-  @Test("files are removed for good where no trash is kept, and on request")
-  func permanent() async throws {
-    try await self.owner.succeed(
+  @Test("files are removed for good where no trash is kept, and on request", arguments: Workplace.allCases)
+  func permanent(top: Workplace) async throws {
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc mkdir -p /gone/kept/sub
-      printf x | btrpc put - /gone/file
-      printf x | btrpc put - /gone/kept/file
-      btrpc trash keep /gone/kept 1h
-      btrpc rm /gone/kept/file
-      printf x | btrpc put - /gone/kept/file
-      printf x | btrpc put - /gone/kept/sub/file
+      btrpc mkdir -p \(top)/gone/kept/sub
+      printf x | btrpc put - \(top)/gone/file
+      printf x | btrpc put - \(top)/gone/kept/file
+      btrpc trash keep \(top)/gone/kept 1h
+      btrpc rm \(top)/gone/kept/file
+      printf x | btrpc put - \(top)/gone/kept/file
+      printf x | btrpc put - \(top)/gone/kept/sub/file
       """)
-    let removed = try await self.owner.run("btrpc --json rm /gone/file /gone/kept/file").json([Removed].self)
-    #expect(removed.map(\.path) == ["/gone/file", "/gone/kept/file"])
+    let removed = try await top.shell(self.scratch).run("btrpc --json rm \(top)/gone/file \(top)/gone/kept/file").json(
+      [Removed].self)
+    #expect(removed.map(\.path) == ["\(top)/gone/file", "\(top)/gone/kept/file"])
     #expect(removed.map { $0.keptUntil == nil } == [true, false])
-    #expect(try await self.items("/gone").count == 2)
-    try await self.owner.succeed(
+    #expect(try await self.items(as: top, "\(top)/gone").count == 2)
+    try await top.shell(self.scratch).succeed(
       """
-      btrpc trash empty /gone/kept/file
-      btrpc trash list /gone | grep 'there are no removed files'
-      btrpc rm /gone/kept/sub/file
-      btrpc rm -r --permanent /gone
-      test -z "$(btrpc ls / | grep gone)"
-      test -z "$(btrpc trash list / | grep /gone)"
+      btrpc trash empty \(top)/gone/kept/file
+      btrpc trash list \(top)/gone | grep 'there are no removed files'
+      btrpc rm \(top)/gone/kept/sub/file
+      btrpc rm -r --permanent \(top)/gone
+      test -z "$(btrpc ls \(top)/ | grep gone)"
+      test -z "$(btrpc trash list \(top)/ | grep \(top)/gone)"
       """)
   }
 

@@ -10,6 +10,8 @@ import Trust
 /// directory, and reads it, too.
 final class Scene: Sendable {
   @TaskLocal private static var open: Scene?
+  /// The scene of ``Workplace/share``. It is a separate one, because shares need a higher format level.
+  @TaskLocal static var sharing: Scene?
 
   /// The scene of the running suite.
   static var current: Scene { get throws { try #require(Self.open) } }
@@ -158,14 +160,27 @@ final class Scene: Sendable {
 struct SceneTrait: SuiteTrait, TestScoping {
   /// The node's settings, by environment variable.
   let settings: [String: String]
+  let hasShare: Bool
 
   func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @concurrent @Sendable () async throws -> Void
   ) async throws {
-    try await Scene.with(settings: self.settings, body)
+    guard self.hasShare else { return try await Scene.with(settings: self.settings, body) }
+    try await Scene.with(settings: self.settings) {
+      let scene = try Scene.current
+      try await Shell(directory: scene.directory, profile: "\(scene.directory)/node/profile").succeed(
+        """
+        btrpc cluster raise-format
+        btrpc mkdir -p -m 0700 \(Workplace.share)
+        btrpc share add \(Workplace.share) \(Workplace.share.person)
+        """)
+      try await Scene.$sharing.withValue(scene) { try await Scene.with(settings: self.settings, body) }
+    }
   }
 }
 
 extension Trait where Self == SceneTrait {
-  static func scene(_ settings: [String: String] = [:]) -> Self { SceneTrait(settings: settings) }
+  static func scene(_ settings: [String: String] = [:], withShare: Bool = false) -> Self {
+    SceneTrait(settings: settings, hasShare: withShare)
+  }
 }

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Uses the page of `btrpc web` in Chromium: python page.py URL FOLDER.
+"""Uses the page of `btrpc web` in Chromium: python page.py URL FOLDER WEB.
 
-`WebCommandTests` creates the files in the domain's directory /web. FOLDER is for files of this machine. Prints `ok` at
+`WebCommandTests` creates the files in the domain's directory WEB. FOLDER is for files of this machine. Prints `ok` at
 the end, or fails with the reason.
 """
 
@@ -15,6 +15,8 @@ import urllib.parse
 import zlib
 
 from browser import Browser
+
+WEB = sys.argv[-1]
 
 
 def png(width, height):
@@ -47,7 +49,7 @@ def follow_links(browser, url):
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), LinkPage) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         origin = url.partition("/?")[0]
-        for target in [url, origin + "/files/web/", url]:
+        for target in [url, origin + f"/files{WEB}/", url]:
             # For a browser, localhost and 127.0.0.1 are two sites.
             browser.open(f"http://localhost:{server.server_port}/?{urllib.parse.quote(target, safe='')}")
             browser.click("a")
@@ -80,7 +82,7 @@ def keyboard(browser, _):
     second = names(browser)[1]
     assert browser.run("document.activeElement.textContent") == second
     browser.press("Enter", 13, "\r")
-    browser.wait("!document.querySelector('table.files a.name') || location.pathname !== '/files/web/'")
+    browser.wait(f"!document.querySelector('table.files a.name') || location.pathname !== '/files{WEB}/'")
     assert second in browser.text()
 
 
@@ -97,13 +99,13 @@ def upload(browser, folder):
     browser.wait("document.querySelector('#uploads')?.textContent.includes('exists already')")
     browser.click("#uploads button")
     browser.wait("document.querySelector('table.files') && !document.querySelector('#uploads li')")
-    browser.open(browser.run("location.origin") + "/files/web/tree/below/")
+    browser.open(browser.run("location.origin") + f"/files{WEB}/tree/below/")
     assert names(browser) == ["größe.txt"], names(browser)
 
 
 def preview(browser, _):
     """The page shows a picture."""
-    browser.open(browser.run("location.origin") + "/files/web/chosen.png")
+    browser.open(browser.run("location.origin") + f"/files{WEB}/chosen.png")
     browser.wait("document.querySelector('img')?.complete")
     assert browser.run("document.querySelector('img').naturalWidth") == 300
 
@@ -111,17 +113,17 @@ def preview(browser, _):
 def harmless(browser, _):
     """HTML pages and drawings of the domain run no scripts, however they are opened."""
     origin = browser.run("location.origin")
-    browser.open(origin + "/files/web/drawing.svg")
+    browser.open(origin + f"/files{WEB}/drawing.svg")
     browser.wait("document.querySelector('img')?.complete")
     assert browser.run("document.querySelector('img').naturalWidth") > 0
     for name in ["drawing.svg", "page.html"]:
-        kind = browser.run(f"fetch('/raw/web/{name}').then(r => r.headers.get('content-disposition'))")
+        kind = browser.run(f"fetch('/raw{WEB}/{name}').then(r => r.headers.get('content-disposition'))")
         assert kind.startswith("attachment"), kind
     before = len(browser.complaints())
     browser.run("""new Promise(done => {
         const script = document.createElement('script');
         script.onload = script.onerror = done;
-        script.src = '/raw/web/evil.js';
+        script.src = location.pathname.replace('/files/', '/raw/').replace(/[^/]*$/, 'evil.js');
         document.head.append(script);
     })""")
     assert browser.run("window.evil") is None
@@ -135,11 +137,11 @@ def change(browser, _):
     browser.type("input[name=name]", "new one")
     browser.press("Enter", 13, "\r")
     browser.wait("[...document.querySelectorAll('a.name')].some(a => a.textContent === 'new one')")
-    browser.open(browser.run("location.origin") + "/files/web/new%20one/?about")
+    browser.open(browser.run("location.origin") + f"/files{WEB}/new%20one/?about")
     browser.type(".changes input[name=name]", "renamed")
     browser.press("Enter", 13, "\r")
     browser.wait("[...document.querySelectorAll('a.name')].some(a => a.textContent === 'renamed')")
-    browser.click("input[value='/web/renamed/']")
+    browser.click(f"input[value='{WEB}/renamed/']")
     browser.click("button[formaction='/do/remove']")
     browser.wait("document.querySelector('input[name=sure]')")
     browser.click("button.danger")
@@ -164,7 +166,7 @@ def main():
     url, folder = sys.argv[1], pathlib.Path(sys.argv[2])
     with Browser() as browser:
         follow_links(browser, url)
-        start = browser.run("location.origin") + "/files/web/"
+        start = browser.run("location.origin") + f"/files{WEB}/"
         for check in [browse, keyboard, upload, preview, harmless, change, domain, people]:
             browser.open(start)
             try:

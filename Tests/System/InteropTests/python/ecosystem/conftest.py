@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Fixtures for a running node. BLOCKTREE_PROFILE names the profile of its owner."""
+"""Fixtures for a running node. BLOCKTREE_PROFILE names the caller, who works in TEST_FOLDER or the root."""
 
+import os
 import uuid
 
 import blocktree
@@ -18,7 +19,7 @@ def domain():
 
 @pytest.fixture
 def folder(domain):
-    path = f"/ecosystem/{uuid.uuid4().hex}"
+    path = f"{os.environ.get('TEST_FOLDER', '')}/ecosystem/{uuid.uuid4().hex}"
     domain.make_directory(path, parents=True)
     return path
 
