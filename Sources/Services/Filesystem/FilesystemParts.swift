@@ -112,6 +112,12 @@ final class FeatureState: FilesystemHooks {
     try await FilesystemParts(core: core, state: self).trash.requireAccess(at: place, for: caller)
   }
 
+  func isOpenInTrash(_ place: ResolvedPath, to caller: CallerIdentity, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
+  {
+    try await KeptAccess(core, for: caller).isOpen(at: place)
+  }
+
   func replaceKey(of entry: CompromisedEntry, in core: Filesystem) async throws(FilesystemError) -> Bool {
     try await FilesystemParts(core: core, state: self).keys.rotateKeyUnlessConflicting(entry)
   }

@@ -573,6 +573,9 @@ protocol FilesystemHooks: Sendable {
   /// Refuses a file that the path walk has found, if further rules close it to the caller.
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity, in core: Filesystem)
     async throws(FilesystemError)
+  /// Whether the path walk may go to an item in the trash, or to a file below one.
+  func isOpenInTrash(_ place: ResolvedPath, to caller: CallerIdentity, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
   /// Replaces a compromised key before a write uses it. Returns false after a conflict.
   func replaceKey(of entry: CompromisedEntry, in core: Filesystem) async throws(FilesystemError) -> Bool
   /// Frees space for a refused commit. Returns whether to retry the commit.

@@ -213,6 +213,7 @@ package struct Creations: Sendable {
       guard record.content.part.keyEpoch == state.key?.epoch else { throw .contended }
       // Under another name, a version would not be closed with its file, and could be changed.
       if state.type == .file, let item = TrashName(entry.name), item.kind != .removed { throw .permissionDenied }
+      try await KeptAccess(self.core, for: request.caller).requireRestorable(place, to: newPlace)
       // A link prevents a file's deletion, so adding one needs write permission, except for the owner.
       let isOwn = place.access.hasOwnerRights(for: record.attributes.part, request.caller)
       try self.core.requirePermission(isOwn ? [] : .write, of: record, at: place, for: request.caller)

@@ -47,6 +47,7 @@ package struct Removals: Sendable {
         throw .notFound
       }
       if found.state.type == .credential, request.caller.isLogin { throw .permissionDenied }
+      if place.isClosedInTrash { throw .permissionDenied }
       if keysOnly, try await !self.keys.isProcess(place) { throw .invalid(field: "keys_only") }
       let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
       let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)

@@ -33,6 +33,8 @@ final class Displacement: Sendable {
   private let retention: Retention
   /// The access in the file's directory.
   private let access: PathAccess
+  /// The directories from the home to that directory.
+  private let way: [InodeRecord]
   private let request: OperationContext
   /// How long to keep the file; nil to delete it. An error matters only for a file that is worth keeping.
   private let keptSeconds: Result<UInt32?, FilesystemError>
@@ -40,17 +42,18 @@ final class Displacement: Sendable {
 
   init(
     _ trash: Trash, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
-    _ access: PathAccess, _ request: OperationContext
+    _ access: PathAccess, below way: [InodeRecord], _ request: OperationContext
   ) {
     self.trash = trash
     self.retention = retention
     self.keptSeconds = keptSeconds
     self.access = access
+    self.way = way
     self.request = request
   }
 
   convenience init(keepingNothing trash: Trash, _ request: OperationContext) {
-    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), .open, request)
+    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), .open, below: [], request)
   }
 
   /// Whether a directory goes to the trash with its contents.
@@ -188,7 +191,7 @@ final class Displacement: Sendable {
     let plan = try await self.plan(
       for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
     if let plan, retention.cause != .restoration {
-      try await history.thinBurst(at: plan.name.removalTimeMilliseconds, &edit)
+      try await history.thinBurst(at: plan.name.removalTimeMilliseconds, self.access, &edit)
     }
     try await history.pass(from: former, to: successor.attributes, self.access, &edit)
     if successor.name != entry.name {
@@ -239,7 +242,8 @@ final class Displacement: Sendable {
     if self.request.deletesVersions, !history.versions.isEmpty, removed == nil || removed?.kind == .removed {
       try await history.pass(from: former, to: former, self.access, &edit)
       self.state.withLock { $0.hasDeletedVersions = true }
-      return try await EntryRemoval.deleteEntries([entry] + history.versions.map(\.entry), from: directory, &edit)
+      let open: [DirectoryEntry] = try await history.leavingClosedBehind(former, self.access, &edit)
+      return try await EntryRemoval.deleteEntries([entry] + open, from: directory, &edit)
     }
     try await history.stayBehind(former, &edit)
     try await self.delete(entry, history, in: directory, &edit)
@@ -308,11 +312,14 @@ final class Displacement: Sendable {
     _ entry: DirectoryEntry, _ plan: Plan, _ history: FileHistory, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
     self.state.withLock { $0.newItem = plan.name }
-    guard let copy = plan.copy else {
-      return try await TrashEntries.renameIntoTrash(entry, in: directory, as: plan.name, &edit)
+    let kept: DirectoryEntry
+    if let copy = plan.copy {
+      kept = try await copy.insert(as: plan.name, copying: entry, &edit)
+      try await self.delete(entry, history, in: directory, &edit)
+    } else {
+      kept = try await TrashEntries.renameIntoTrash(entry, in: directory, as: plan.name, &edit)
     }
-    let kept = try await copy.insert(as: plan.name, copying: entry, &edit)
-    try await self.delete(entry, history, in: directory, &edit)
+    try await KeptMarks.set(on: kept, formerly: entry.name, below: self.way, &edit)
     return kept
   }
 

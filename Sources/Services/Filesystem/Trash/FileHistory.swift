@@ -218,15 +218,32 @@ struct FileHistory: Sendable {
 
   // MARK: Deleting
 
+  /// Returns the versions that the caller may delete. The others stay behind.
+  func leavingClosedBehind(
+    _ file: AttributesPart, _ access: PathAccess, _ edit: inout Edit
+  ) async throws(FilesystemError) -> [DirectoryEntry] {
+    var (open, closed): ([DirectoryEntry], FileHistory) = ([], FileHistory(in: self.directory))
+    for item in self.versions {
+      if try await self.isOpen(item, access, &edit) { open.append(item.entry) } else { closed.versions.append(item) }
+    }
+    try await closed.stayBehind(file, &edit)
+    return open
+  }
+
+  private func isOpen(_ item: Item, _ access: PathAccess, _ edit: inout Edit) async throws(FilesystemError) -> Bool {
+    try await KeptAccess(edit.filesystem, for: edit.caller).isOpen(item.entry, in: self.directory, access, &edit)
+  }
+
   /// Deletes the newest version if the file is replaced again and again. Call this before adding a newer one.
   ///
   /// - Parameter now: milliseconds since 1970 UTC.
-  mutating func thinBurst(at now: Int64, _ edit: inout Edit) async throws(FilesystemError) {
+  mutating func thinBurst(at now: Int64, _ access: PathAccess, _ edit: inout Edit) async throws(FilesystemError) {
     guard VersionThinning.isBurst(self.versions.map(\.name.removalTimeSeconds), at: now / 1_000),
       let newest = self.versions.last, let draft = try await edit.intactDraft(newest.entry.fileID),
       draft.currentLinks?.count == 1, let created = draft.currentAttributes?.created,
       VersionThinning.wasShortLived(created: created / 1_000_000_000, replaced: newest.name.removalTimeSeconds)
     else { return }
+    if access.share != nil, try await !self.isOpen(newest, access, &edit) { return }
     try await EntryRemoval.deleteEntries([newest.entry], from: self.directory, &edit)
     self.versions.removeLast()
   }

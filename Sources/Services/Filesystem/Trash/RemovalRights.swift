@@ -67,6 +67,6 @@ struct RemovalRights: Sendable {
     _ entry: DirectoryEntry, in directory: InodeRecord, _ access: PathAccess, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Bool {
     guard access.isSticky(directory.attributes.part, for: caller) else { return true }
-    return try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.rules.owner == caller.path
+    return try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.ownerInStickyDirectory == caller.path
   }
 }

@@ -12,6 +12,7 @@ enum Restoration {
   static func prepare(
     _ item: inout DirectoryEntry, at place: ResolvedPath, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
+    try await KeptMarks.clear(on: item, in: rename.from, &edit)
     guard item.type == .file, let name = TrashName(item.name) else { return false }
     var standing = try await TrashStanding.requireAccess(to: item, at: place, in: rename.from, &edit)
     let present = try await edit.entry(name.original, in: rename.from).flatMap { $0.type == .file ? $0 : nil }
@@ -31,12 +32,18 @@ enum Restoration {
       _ = try await edit.requireUnchanged(entry.fileID)
       let file = try await edit.attributes(of: entry.fileID)
       if place.access.share != nil {
-        // The item keeps its owner, and gets the grants that count for both inodes.
-        let (present, former) = (place.access.effective(file), place.access.effective(own))
+        // The item gets the grants that count for both inodes.
+        let present: AttributesPart = OwnerChange.transfer(place.access.effective(file), to: own.rules.owner)
+        let former: AttributesPart = place.access.effective(own)
         var rules = present.rules.limited(toReadersOf: former.rules)
         (rules.owner, rules.mode) = (own.rules.owner, file.rules.mode.withoutEffectiveSetID)
-        try await Self.setAccess(
-          of: &item, rules, present.readcaps.filter { former.isReadable(by: $0.principal) }, &edit)
+        var next: AttributesPart = own
+        (next.rules, next.readcaps) = (rules, present.readcaps.filter { former.isReadable(by: $0.principal) })
+        // Restoring in place is a save. A file with another name must keep its owner.
+        if takesOwner, let writer = edit.caller.path, try await edit.draft(item.fileID).currentLinks?.count == 1 {
+          next = OwnerChange.transfer(next, to: writer)
+        }
+        try await Self.setAccess(of: &item, next.rules, next.readcaps, &edit)
         return true
       }
       var rules = file.rules

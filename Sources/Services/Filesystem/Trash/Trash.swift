@@ -78,7 +78,7 @@ struct Trash: Sendable {
         keptSeconds = .failure(error)
       }
     }
-    return Displacement(self, retention, keptSeconds: keptSeconds, place.access, request)
+    return Displacement(self, retention, keptSeconds: keptSeconds, place.access, below: place.wayRecords, request)
   }
 
   /// The properties of a file that ``Retention`` needs.
@@ -121,6 +121,8 @@ struct Trash: Sendable {
     }
     let keptSeconds = try await self.retentionSeconds(at: place)
     if entries.isEmpty { return [:] }
+    let kept: KeptAccess = KeptAccess(self.filesystem, for: caller)
+    let access: PathAccess = place.access.entering(record.attributes.part, for: caller)
     return try await self.filesystem.reading(directory, as: caller) { edit throws(FilesystemError) in
       var standings = TrashStandings(in: directory)
       var items: [PathComponent: TrashItem] = [:]
@@ -129,6 +131,7 @@ struct Trash: Sendable {
         guard let name = TrashName(entry.name), !name.isCondemned,
           try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, place.access, caller)
         else { continue }
+        guard try await kept.isOpen(entry, in: directory, access, &edit) else { continue }
         var item = TrashItem(name, under: keptSeconds)
         if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }
         if withChanges, entry.type == .file, let stored = try? await edit.originalRecord(entry.fileID) {
@@ -142,6 +145,8 @@ struct Trash: Sendable {
 
   /// Requires the access that an item needs in addition to its own rules. Does nothing outside the trash.
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity) async throws(FilesystemError) {
+    guard place.isInTrash else { return }
+    try await KeptAccess(self.filesystem, for: caller).requireOtherNamesOpen(at: place)
     guard let item = place.found?.entry, item.type == .file, let name = TrashName(item.name), name.kind != .removed,
       let parent = place.parentWithinHome
     else { return }

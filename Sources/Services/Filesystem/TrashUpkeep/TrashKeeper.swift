@@ -85,6 +85,7 @@ package struct TrashKeeper: Sendable {
       {
         continue
       }
+      let level: FormatLevel = member.formatLevel
       let scan: TrashScan?
       do throws(FilesystemError) {
         scan = try await self.scan(elapsed: last.map { $0.begin.duration(to: begin).components.seconds })
@@ -94,7 +95,8 @@ package struct TrashKeeper: Sendable {
         self.state.changeFlag.noteChange()
         scan = nil
       }
-      last = PreviousTrashScan(begin: begin, end: .now, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
+      last = PreviousTrashScan(
+        begin: begin, end: .now, formatLevel: level, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
       if let scan, scan.removedCount > 0 { reportExpired(scan.removedCount) }
     }
   }
@@ -102,7 +104,7 @@ package struct TrashKeeper: Sendable {
   private func isScanDue(after last: PreviousTrashScan) -> Bool {
     let pause = TrashSchedule.pause(
       shortest: last.shortestRetentionSeconds, duration: last.end - last.begin,
-      isChanged: self.state.changeFlag.isChanged)
+      isChanged: self.state.changeFlag.isChanged || last.formatLevel != self.member?.formatLevel)
     return last.end + pause <= .now
   }
 }
@@ -111,6 +113,8 @@ package struct TrashKeeper: Sendable {
 private struct PreviousTrashScan: Sendable {
   let begin: ContinuousClock.Instant
   let end: ContinuousClock.Instant
+  /// A higher level may allow freezing the items.
+  let formatLevel: FormatLevel
   /// The shortest time that an item is kept, in seconds; nil when there are none.
   let shortestRetentionSeconds: UInt32?
 }

@@ -14,6 +14,8 @@ struct TrashScan: Sendable {
   let clock: TrashClock
   /// The directories to visit; nil for all.
   private let marked: MarkedDirectories?
+  /// The records from the home to the directory that is being visited.
+  private var way: [InodeRecord] = []
   /// Number of visited directories.
   private(set) var directoryCount = 0
   /// Number of items in the trash.
@@ -90,6 +92,7 @@ struct TrashScan: Sendable {
       // Skip a directory that another cluster serves: that cluster checks its trash.
       let served = known.record.attributes.part.servedByGeneration
       guard served == nil || directory.fileID == self.filesystem.home.fileID else { return }
+      self.way = self.way.prefix(depth) + [known.record]
       if isInTrash { self.addBytes(of: known.record) }
       let ownSeconds = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds
       let kept = ownSeconds ?? keptSeconds
@@ -98,6 +101,9 @@ struct TrashScan: Sendable {
       let superfluous = try await self.superfluousVersions(in: directory, keptSeconds: kept)
       var scan = DirectoryScan(directory)
       while let page = try await self.filesystem.nextPage(of: &scan) {
+        // Expiry must go on even if this fails, for example on a full disk.
+        try? await LateFreezing.freeze(
+          among: page.entries, in: directory, below: Array(self.way.prefix(depth + 1)), self.filesystem)
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
           if entry.name.isInTrash || !self.isStoredHere(entry.fileID) { needsVisits = true }

@@ -111,6 +111,7 @@ enum UploadNaming {
     preserved.unix?.specialFileKind = nil
     preserved.unix?.device = 0
     preserved.versions = nil
+    preserved.keptNotes = []
     return preserved
   }
 }

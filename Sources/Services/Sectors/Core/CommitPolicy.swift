@@ -35,7 +35,7 @@ struct CommitPolicy {
 
   /// The permissions of a principal for the inodes of a commit, according to the stored records.
   struct PrincipalRights: Sendable {
-    /// The principal's access to each stored inode, by each of its directories.
+    /// The principal's access to each stored inode, by each of its names that is not frozen.
     var accesses: [FileID: [PathAccess]] = [:]
     /// Directories for which the principal may create inodes.
     var writable: Set<FileID> = []
@@ -262,6 +262,10 @@ struct CommitPolicy {
     guard self.hasOwnerRights(for: old), new.rules.owner == old.rules.owner, new.share == old.share,
       new.servedByGeneration == old.servedByGeneration, new.isCutOff == old.isCutOff
     else { throw .permissionDenied }
+    // The sealed attributes may close an item in the trash to the manager of a later share.
+    guard old.rules.owner == self.committer || old.extendedAttributes.isEmpty || !new.extendedAttributes.isEmpty else {
+      throw .permissionDenied
+    }
     // A principal must not change a directory's readcaps: their holders can read all files in it, also those of other
     // owners.
     guard old.type != .directory || old.readcaps == new.readcaps else { throw .permissionDenied }
@@ -270,7 +274,8 @@ struct CommitPolicy {
   /// A principal's new inode has no name yet. It must belong to a directory that the principal may write to.
   private func authorizeCreation(_ new: InodeRecord) throws(SectorError) {
     let attributes = new.attributes.part
-    guard attributes.rules.owner == self.committer, attributes.servedByGeneration == nil else {
+    guard attributes.rules.owner == self.committer, attributes.servedByGeneration == nil, !new.links.part.isFrozen
+    else {
       throw .permissionDenied
     }
     if attributes.type == .directory {

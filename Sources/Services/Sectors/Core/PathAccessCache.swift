@@ -14,6 +14,8 @@ struct PathAccessCache {
   var directoryAccess: [FileID: PathAccess] = [:]
   /// Directories whose parents do not lead to the home.
   var detached: Set<FileID> = []
+  /// Directories that are frozen, or lie below a frozen one.
+  var frozen: Set<FileID> = []
 
   init(_ caller: CallerIdentity, in view: SectorCluster.ValidationContext? = nil) {
     self.caller = caller
@@ -36,6 +38,16 @@ extension SectorCluster {
     return accesses.isEmpty ? [.belowClosedDirectory] : accesses
   }
 
+  /// A caller's access to an inode by those of its names that are not frozen. Empty for a frozen inode.
+  func liveAccesses(
+    to record: InodeRecord, _ accessCache: inout PathAccessCache
+  ) async throws(SectorError) -> [PathAccess] {
+    if record.links.part.isFrozen { return [] }
+    let accesses: [PathAccess] = try await self.accesses(to: record, &accessCache)
+    let (parents, frozen): ([FileID], Set<FileID>) = (CommitPolicy.parentDirectories(of: record), accessCache.frozen)
+    return parents.isEmpty ? accesses : zip(parents, accesses).filter { !frozen.contains($0.0) }.map(\.1)
+  }
+
   /// A caller's access to the inodes directly in a directory.
   private func access(in directory: FileID, _ accessCache: inout PathAccessCache) async throws(SectorError)
     -> PathAccess
@@ -43,9 +55,10 @@ extension SectorCluster {
     var walk: [InodeRecord] = []
     var next: FileID? = directory
     var top: PathAccess?
+    var isFrozen: Bool = false
     while let file = next.take(), walk.count < Self.pathDepthMax {
       if let known = accessCache.directoryAccess[file] {
-        top = known
+        (top, isFrozen) = (known, accessCache.frozen.contains(file))
       } else if file.generation != self.generation {
         // Other clusters store the records of the home and of the directories above it.
         top = file == self.home.directory ? await self.pathAccessInHome(for: accessCache.caller) : nil
@@ -65,6 +78,8 @@ extension SectorCluster {
     for record in walk.reversed() {
       access = access.entering(record.attributes.part, for: accessCache.caller)
       accessCache.directoryAccess[record.fileID] = access
+      isFrozen = isFrozen || record.links.part.isFrozen
+      if isFrozen { accessCache.frozen.insert(record.fileID) }
     }
     return access
   }

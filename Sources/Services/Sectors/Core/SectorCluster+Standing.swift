@@ -23,7 +23,7 @@ extension SectorCluster {
       try self.log.requireOwnGeneration(condition.fileID)
       if let record = try await self.newestInode(condition.fileID, before).record { known.append(record) }
     }
-    for record in known { rights.accesses[record.fileID] = try await self.accesses(to: record, &accessCache) }
+    for record in known { rights.accesses[record.fileID] = try await self.liveAccesses(to: record, &accessCache) }
     var directories: Set<FileID> = []
     for record in commit.records where olds[record.fileID]?.record == nil {
       directories.formUnion(CommitPolicy.parentDirectories(of: record))
@@ -50,7 +50,7 @@ extension SectorCluster {
     else {
       return false
     }
-    let accesses: [PathAccess] = try await self.accesses(to: record, &accessCache)
+    let accesses: [PathAccess] = try await self.liveAccesses(to: record, &accessCache)
     // Directories that only contain each other are not in the tree.
     guard
       directory == .rootDirectory || !accessCache.detached.isSuperset(of: CommitPolicy.parentDirectories(of: record))

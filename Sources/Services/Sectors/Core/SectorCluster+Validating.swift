@@ -447,8 +447,11 @@ extension SectorCluster {
     }
   }
 
-  /// Throws if the cluster's format level does not allow the format of a directory. Earlier releases could not read it.
+  /// Throws if the cluster's format level does not allow a record. Earlier releases could not handle it.
   func requireAllowedFormat(of record: InodeRecord) throws(SectorError) {
+    if record.links.part.isFrozen, self.formatLevel < .frozenItems {
+      throw .invalidRecord(record.fileID, .contradiction("frozen"))
+    }
     guard record.content.part.directoryFormat == DirectoryTree.format, self.formatLevel < .largeDirectories else {
       return
     }

@@ -194,7 +194,12 @@ struct SectorReader: Sendable {
     var isPermitted = try await self.mayBypassPermissions(record)
     if !isPermitted, let record {
       var accessCache = PathAccessCache(self.caller.identity)
-      let accesses: [PathAccess] = try await self.cluster.accesses(to: record, &accessCache)
+      // This service cannot tell to whom a frozen item is open. Other callers could not decrypt it anyway.
+      let (attributes, identity): (AttributesPart, CallerIdentity) = (record.attributes.part, self.caller.identity)
+      let accesses: [PathAccess] =
+        attributes.rules.owner == identity.path || PathAccess.open.holdsKey(of: attributes, identity)
+        ? try await self.cluster.accesses(to: record, &accessCache)
+        : try await self.cluster.liveAccesses(to: record, &accessCache)
       isPermitted = self.grantsPermission(anyOf: wanted, record, accesses)
     }
     if !isPermitted, let record { isPermitted = try await self.holdsReadcapAbove(record) }

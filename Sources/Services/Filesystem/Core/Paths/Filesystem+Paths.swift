@@ -32,6 +32,12 @@ struct ResolvedPath: Sendable {
   var parentName: FoundDirectoryName?
   /// Nil outside shared folders, and without `nameWithinHome`.
   var shareLocation: ShareLocation?
+  /// The records of the directories in `way`; empty without `nameWithinHome`.
+  var wayRecords: [InodeRecord] = []
+  /// Whether the found entry is an item in the trash, or lies below one.
+  var isInTrash: Bool = false
+  /// Whether such an item is closed to the caller, who can only read it with the key of a directory.
+  var isClosedInTrash: Bool = false
 
   /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
   var directories: [FileID] { self.way.map(\.fileID) }
@@ -127,13 +133,14 @@ extension Filesystem {
     var step: (parent: InodeState, entry: DirectoryEntry)?
     /// Whether the caller may pass all directories that lead to the symbolic links followed so far.
     var mayFollow = true
+    var isClosedInTrash: Bool = false
     /// Checks the permissions of the current directory.
     func pass(_ record: InodeRecord, _ access: inout PathAccess) throws(FilesystemError) -> (
       mayKnowNames: Bool, isLetIn: Bool
     ) {
       // The directory's key opens everything below, regardless of the modes. Writing still needs permission.
       if self.holdsReadcap(caller, record) { way.setCallerHoldsKey() }
-      if record.attributes.part.share != nil { way.setShared() }
+      way.setRecord(record)
       access = access.entering(record.attributes.part, for: caller)
       if !mayFollow { access.isOpen = false }
       if !access.isOpen, caller == .anonymous { throw .permissionDenied }
@@ -214,11 +221,25 @@ extension Filesystem {
           access: access,
           way: way.directories, path: try way.path(name),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
-          parentName: parentName, shareLocation: way.shareLocation(access))
+          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records)
       }
       try await self.requireNotDrainStaging(entry, in: directory, for: caller)
       let state = try await self.state(of: entry)
       let isCompromised = entry.isCompromised(in: looked.record.content.part.keyEpoch)
+      let isInTrash: Bool = way.isInTrash || name.isInTrash
+      func place() throws(FilesystemError) -> ResolvedPath {
+        ResolvedPath(
+          parentWithinHome: directory, nameWithinHome: name, found: .init(state: state, entry: entry),
+          access: access,
+          way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
+          firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
+          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records,
+          isInTrash: isInTrash, isClosedInTrash: isClosedInTrash)
+      }
+      if isInTrash, try await !self.hooks.isOpenInTrash(place(), to: caller, in: self) {
+        guard way.callerHoldsKey, entry.key != nil else { throw .permissionDenied }
+        isClosedInTrash = true
+      }
       switch entry.type {
       case .directory where !isLast:
         guard way.directories.count < TreePath.byteCountMax / 2 else { throw .loop }
@@ -240,12 +261,7 @@ extension Filesystem {
         if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, access, caller) {
           return nil
         }
-        return ResolvedPath(
-          parentWithinHome: directory, nameWithinHome: name, found: .init(state: state, entry: entry),
-          access: access,
-          way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
-          firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
-          parentName: parentName, shareLocation: way.shareLocation(access))
+        return try place()
       }
     }
   }

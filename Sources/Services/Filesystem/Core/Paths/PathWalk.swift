@@ -20,7 +20,10 @@ struct PathWalk: Sendable {
     var isCompromised = false
     /// Whether the caller has the key of this directory, or of one above it.
     var isReadable = false
-    var isShared: Bool = false
+    /// Nil until the directory's permissions were checked.
+    var record: InodeRecord?
+    var isInTrash: Bool = false
+    var isShared: Bool { self.record?.attributes.part.share != nil }
     /// The caller's access by the directories above this one.
     var access: PathAccess
   }
@@ -53,9 +56,14 @@ struct PathWalk: Sendable {
     if !self.findings.isEmpty { self.findings[self.findings.count - 1].isReadable = true }
   }
 
-  /// Records that the last directory is a shared folder.
-  mutating func setShared() {
-    if !self.findings.isEmpty { self.findings[self.findings.count - 1].isShared = true }
+  var records: [InodeRecord] { self.findings.compactMap(\.record) }
+
+  /// Whether the last directory, or one above it, was removed.
+  var isInTrash: Bool { self.findings.last?.isInTrash ?? false }
+
+  /// Stores the record of the last directory.
+  mutating func setRecord(_ record: InodeRecord) {
+    if !self.findings.isEmpty { self.findings[self.findings.count - 1].record = record }
   }
 
   /// The location of the files in the last directory; nil outside shared folders.
@@ -76,7 +84,9 @@ struct PathWalk: Sendable {
   mutating func enter(_ directory: InodeState, _ entry: DirectoryEntry, isCompromised: Bool, access: PathAccess) {
     // The entry of a cut-off directory has no key, so the key of its parent does not open it.
     let isReadable = self.callerHoldsKey && entry.key != nil
-    self.findings.append(DirectoryFindings(isCompromised: isCompromised, isReadable: isReadable, access: access))
+    let isInTrash: Bool = self.isInTrash || entry.name.isInTrash
+    self.findings.append(
+      DirectoryFindings(isCompromised: isCompromised, isReadable: isReadable, isInTrash: isInTrash, access: access))
     self.directories.append(directory)
     self.position.enter()
   }
