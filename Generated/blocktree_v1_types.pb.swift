@@ -255,7 +255,7 @@ public nonisolated struct Blocktree_V1_Share: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the person who chooses the members, at first the one who made the share. The manager may write.
+  /// The path of the person who chooses the members, at first the share's maker. The manager may write.
   public var manager: String = String()
 
   /// The other people, at most 256.

@@ -47,9 +47,6 @@ struct CopiedAttributesTests {
     written = info
     written.owner = "/people/bob"
     #expect(!kept.areMissing(from: written))
-    var given = kept
-    given.owner = info.owner
-    #expect(given.areMissing(from: written) && given.changes.owner == info.owner)
   }
 
   @Test("Principals whose names differ only in the encoding of an accent are different")

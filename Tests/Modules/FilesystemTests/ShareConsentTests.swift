@@ -56,6 +56,11 @@ private struct Person: Sendable {
       path(file), to: .principal(path(person)), .read, withKey: withKey, self.request)
   }
 
+  func attributes(_ file: String) async throws -> AttributesPart {
+    try await self.filesystem.resolveExistingFile(path(file), for: self.request.caller, follow: false)
+      .known.record.attributes.part
+  }
+
   func read(_ file: String) async throws -> UInt8? {
     do {
       return try await self.filesystem.get(file, as: self.request.caller).first
@@ -117,7 +122,7 @@ struct ShareConsentTests {
         await expectRefusal(.notAPerson(path(name))) { try await ann.share("/p/team", name) }
         await expectRefusal(.notAPerson(path(name))) { try await ann.change("/p/team", .remove([path(name)])) }
       }
-      await expectRefusal(.manager) { try await owner.change("/p/team", .remove([path("/ann")])) }
+      await expectRefusal(.manager) { try await ann.change("/p/team", .remove([path("/ann")])) }
       await expectRefusal(.manager) { try await ann.share("/p/team", "/ann", mayWrite: false) }
       await expectRefusal(.root) { try await owner.share("/", "/ann") }
       try await bob.mkdir("/p/team/d")
@@ -134,8 +139,9 @@ struct ShareConsentTests {
 
       #expect(try await owner.change("/p/team", .remove([path("/bob")])).info.share?.members == [])
       #expect(try await bob.read("/p/team/d/f") == nil)
-      #expect(try await ann.change("/p/team", .end).info.share == nil)
-      #expect(try await bob.read("/p/team/d/f") == 1)
+      #expect(try await ann.change("/p/team", .end).info.share == Share(manager: path("/ann"), isAutomatic: true))
+      #expect(try await bob.read("/p/team/d/f") == nil)
+      #expect(try await ann.share("/p/team", "/cy").info.share?.isAutomatic == false)
     }
   }
 
@@ -162,10 +168,10 @@ struct ShareConsentTests {
       await expectRefusal(.consent(file: nil, owner: nil)) { try await ann.share("/p/blind") }
       try await bob.move("/p/blind/f", "/p/team/f")
       #expect(try await ann.read("/p/team/f") == 3)
-      // Bob's consent covers Ann's other shares, but not those of another manager.
+      // Ann could copy the file, so she needs no consent between shares.
       try await ann.share("/p/blind", "/cy")
       try await ann.move("/p/team/f", "/p/blind/f")
-      await expectRefusal(bobs("f")) { try await ann.move("/p/blind/f", "/p/d/f") }
+      try await ann.move("/p/blind/f", "/p/d/f")
     }
   }
 
@@ -179,7 +185,9 @@ struct ShareConsentTests {
       try await ann.move("/p/d/inner", "/p/team/inner")
       #expect(try await ann.read("/p/team/inner/f") == nil)
       await expectDenial { try await ann.change("/p/team/inner", .end) }
+      try await ann.share("/p/team", "/bob", mayWrite: false)
       await expectRefusal(.consent(file: "inner/f", owner: path("/cy"))) { try await bob.change("/p/team/inner", .end) }
+      try await ann.share("/p/team", "/bob")
 
       try await bob.save("/p/e/f", 2)
       await expectRefusal(.otherNames(file: "f")) { try await bob.link("/p/e/f", "/p/team/f") }
@@ -192,6 +200,113 @@ struct ShareConsentTests {
       await expectRefusal(.otherNames(file: "e/f")) { try await bob.move("/p/team/e", "/p/e") }
       await expectRefusal(.otherNames(file: "g")) { try await bob.link("/p/team/g", "/p/g") }
       try await ann.link("/p/team/g", "/p/g")
+    }
+  }
+
+  @Test(
+    "Another person's file that leaves all shares becomes the mover's private file",
+    arguments: ["rename", "replace", "exchange", "link", "restore"])
+  func fileLeaves(way: String) async throws {
+    try await self.with { ann, bob, _, _ in
+      try await bob.save("/p/team/f", 1, mode: 0o4466)
+      try await bob.grant("/p/team/f", to: "/bob", withKey: true)
+      try await bob.grant("/p/team/f", to: "/cy")
+      if ["replace", "exchange"].contains(way) { try await ann.save("/p/f", 2, mode: 0o666) }
+      switch way {
+      case "exchange": try await ann.move("/p/f", "/p/team/f", exchanges: true)
+      case "link":
+        try await ann.link("/p/team/f", "/p/f")
+        try await ann.remove("/p/team/f")
+      case "restore":
+        try await ann.remove("/p/team/f")
+        try await ann.move(try #require(try await ann.kept(in: "/p/team")[1]), "/p/f")
+      default: try await ann.move("/p/team/f", "/p/f")
+      }
+      let file = try await ann.attributes("/p/f")
+      #expect(file.rules.owner == path("/ann") && file.rules.mode.rawValue == 0o600 && file.readcaps.isEmpty)
+      #expect(file.rules.entries == [AccessEntry(.principal(path("/cy")), .read)])
+      #expect(try await bob.read("/p/f") == nil)
+      try await ann.move("/p/f", "/p/team/back")
+      #expect(try await bob.read("/p/team/back") == 1)
+    }
+  }
+
+  @Test("A change of owner drops only the grants that cover the former owner")
+  func coveringGrants() {
+    let subjects: [AccessEntry.Subject] = [.group(.root), .group(path("/lab")), .group(path("/shop"))]
+    let rules = AccessRules(
+      owner: path("/lab/ann"), group: .root, mode: Mode(truncating: 0), entries: subjects.map { .init($0, .read) })
+    let file = AttributesPart(fileID: .rootDirectory, version: 1, type: .file, rules: rules, changed: 0, created: 0)
+    #expect(OwnerChange.transfer(file, to: path("/bob")).rules.entries.map(\.subject) == [.group(path("/shop"))])
+  }
+
+  @Test("The mover's own files, and files with a name outside, leave a share unchanged")
+  func unchangedFiles() async throws {
+    try await self.with { ann, bob, owner, _ in
+      try await bob.mkdir("/p/team/d")
+      try await bob.save("/p/team/d/f", 1, mode: 0o666)
+      try await bob.move("/p/team/d", "/p/d")
+      #expect(try await ann.read("/p/d/f") == 1)
+      try await ann.share("/p/team", "/owner")
+      try await owner.link("/p/d/f", "/p/team/f")
+      try await ann.move("/p/team/f", "/p/f")
+      #expect(try await ann.attributes("/p/f").rules.owner == path("/bob"))
+      #expect(try await ann.change("/p/team", .end).info.share == nil)
+    }
+  }
+
+  @Test("A directory with other people's files is an automatic share until it returns", arguments: 0..<3)
+  func directoryLeaves(index: Int) async throws {
+    try await self.with { ann, bob, owner, _ in
+      let (mover, cy) = ([ann, bob, owner][index], Person("/cy", ann.filesystem))
+      try await ann.share("/p/team", "/cy", "/owner")
+      try await owner.grant("/p/team", to: "/cy", withKey: true)
+      try await cy.mkdir("/p/team/d")
+      try await cy.mkdir("/p/sticky", mode: 0o1777)
+      try await cy.save("/p/team/d/f", 1, mode: 0o666)
+      try await mover.mkdir("/p/box")
+      for (outside, top, back) in [("/p/sticky/d", "/p/sticky/d", "/p/team/d"), ("/p/box/d", "/p/box", "/p/team/box")] {
+        try await mover.move("/p/team/d", outside)
+        #expect(try await cy.read("\(outside)/f") == nil)
+        #expect(try await mover.read("\(outside)/f") == 1)
+        await #expect(throws: FilesystemError.self) { try await cy.move(outside, "/p/team/taken") }
+        try await mover.move(top, back)
+      }
+      #expect(try await cy.attributes("/p/team/box/d").share == nil)
+      #expect(try await cy.attributes("/p/team/box/d/f").rules.owner == path("/cy"))
+
+      try await cy.save("/p/team/box/removed", 2)
+      for name in ["removed", "d"] { try await mover.remove("/p/team/box/\(name)") }
+      try await mover.move("/p/team/box", "/p/box")
+      #expect(try await mover.attributes("/p/box").share?.isAutomatic == true)
+      try await mover.remove("/p/box")
+    }
+  }
+
+  @Test("A member takes a nested share out only if it can bring it back")
+  func nestedShareLeaves() async throws {
+    try await self.with { ann, bob, _, _ in
+      try await ann.mkdir("/p/team/d", "/p/team/d/inner")
+      let share = try await ann.share("/p/team/d/inner", "/cy").info.share
+      await expectRefusal(.sharedFolder(file: "d/inner")) { try await bob.move("/p/team/d", "/p/d") }
+      try await ann.share("/p/team/d/inner", "/bob")
+      try await bob.move("/p/team/d", "/p/d")
+      try await bob.move("/p/d", "/p/team/d")
+      #expect(try await ann.change("/p/team/d/inner", .remove([path("/bob")])).info.share == share)
+    }
+  }
+
+  @Test("Only the owner of / replaces a manager, and the members stay")
+  func newManager() async throws {
+    try await self.with { ann, _, owner, _ in
+      let members = [Share.Member(path("/ann"), mayWrite: true)]
+      await expectRefusal(.manager) { try await ann.change("/p/team", .appoint(path("/bob"))) }
+      await expectRefusal(.notAPerson(path("/bbo"))) { try await owner.change("/p/team", .appoint(path("/bbo"))) }
+      for (change, manager) in [(ShareChange.appoint(path("/bob")), "/bob"), (.remove([path("/bob")]), "/owner")] {
+        let share = try await owner.change("/p/team", change).info.share
+        #expect(share == Share(manager: path(manager), members: members))
+      }
+      await expectRefusal(.manager) { try await owner.change("/p/team", .remove([path("/owner")])) }
     }
   }
 

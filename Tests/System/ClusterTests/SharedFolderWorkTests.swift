@@ -39,6 +39,9 @@ struct SharedFolderWorkTests {
     btrpc mv /tree /site
     test $(ann cat /site/tree/inner/file) = one; refused ann rm /site/tree/inner/file
     btrpc mv $team/work/plain /site; refused ann cat /site/plain
+    echo one | ann put - $team/a/file; btrpc mv $team/a / 2>&1 | grep 'automatic share'
+    btrpc mv /a /site; refused ann cat /site/a/file
+    ann ln -s work $team/link; btrpc mv $team/link /site/tree/inner; btrpc ls -l /site/tree/inner | grep '/ann .* link'
     """
 
   private static let mounted: String = """

@@ -46,7 +46,10 @@ struct AccessCommandTests {
       has isPartial; lacks '/bob|/owner'
       btrpc grant /closed /eve --key
       run share add /closed/team /ann; has '/eve can also read everything here, by the key of /closed'
-      run share end /closed/team; has '/ann can still read and write /closed/team/file (ownership)'
+      btrpc mkdir /closed/team/tax
+      run share add /closed/team/tax /eve; has 'add /closed/team/tax /ann'; has 'add /closed/team/tax /bob --read-only'
+      run share add /closed/team/tax /ann --manager; has 'shared by /ann with /eve, /owner'
+      run share end /closed/team; has 'an automatic share for /owner alone'; lacks '/ann can still .*/file'
       """#)
     try await process.stop()
   }

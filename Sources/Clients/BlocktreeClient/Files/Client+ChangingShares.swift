@@ -17,7 +17,8 @@ extension Client {
     return try await self.changeShare(path, request)
   }
 
-  /// Removes at least one person from a shared folder. The folder stays shared, even without members.
+  /// Removes at least one person from a shared folder. The folder stays shared, even without members. The owner of the
+  /// root directory can remove another manager, and then becomes the manager.
   @discardableResult
   public func unshare(_ path: String, from people: [String]) async throws -> ShareResult {
     guard !people.isEmpty else {
@@ -28,8 +29,23 @@ extension Client {
     return try await self.changeShare(path, request)
   }
 
-  /// Ends a share. The share around the folder then decides. Without one, owners and modes decide again, so that
-  /// former members can reach the files that they made.
+  /// Makes a person the manager of a share, and the former manager a writer. Only for the owner of the root directory.
+  package func share(_ path: String, managedBy person: String) async throws -> ShareResult {
+    let person: String = try self.treePath(person)
+    var request = Blocktree_V1_ChangeShareRequest()
+    request.add = [.with { ($0.person, $0.mayWrite) = (person, true) }]
+    request.asManager = true
+    let result: ShareResult = try await self.changeShare(path, request)
+    guard result.info.share?.manager == person else {
+      throw BlocktreeError(
+        code: .unimplemented, reason: nil,
+        message: "The process cannot replace a manager, and has made \(person) a writer; upgrade it.")
+    }
+    return result
+  }
+
+  /// Ends a share. The share around the folder then decides. Without one, owners and modes decide again, but a
+  /// folder that may contain other people's files becomes an automatic share of the caller.
   @discardableResult
   public func endShare(_ path: String) async throws -> ShareResult {
     try await self.changeShare(path, .with { $0.end = true })

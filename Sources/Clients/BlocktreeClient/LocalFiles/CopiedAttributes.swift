@@ -12,8 +12,6 @@ package struct CopiedAttributes: Hashable, Sendable {
   package var access: [AccessEntry]?
   /// The Unix owner, group and mode that a machine has stored for the file; nil for none.
   package var unix: UnixAttributes?
-  /// The owner, if the caller may set it; nil for the caller.
-  package var owner: String?
 
   package init(mode: FileMode, modified: Timestamp) {
     self.mode = mode
@@ -34,7 +32,7 @@ package struct CopiedAttributes: Hashable, Sendable {
   /// The changes that set these attributes on a file of the domain.
   package var changes: AttributeChanges {
     AttributeChanges(
-      mode: self.mode, owner: self.owner, group: self.group, modified: self.modified, access: self.access,
+      mode: self.mode, group: self.group, modified: self.modified, access: self.access,
       unix: self.unix)
   }
 
@@ -49,14 +47,13 @@ package struct CopiedAttributes: Hashable, Sendable {
     if self.group == nil { present.group = nil }
     if self.access == nil { present.access = nil }
     if self.unix == nil { present.unix = nil }
-    present.owner = self.owner.map { _ in written.owner }
     return present != self || present.principals != self.principals
   }
 
-  /// The owner, the group and the access list as bytes. Strings are equal if only the encoding of an accent differs,
+  /// The group and the access list as bytes. Strings are equal if only the encoding of an accent differs,
   /// but such principals are different.
   private var principals: [[UInt8]] {
-    ([self.owner, self.group] + (self.access ?? []).map(\.path)).map { Array(($0 ?? "").utf8) }
+    ([self.group] + (self.access ?? []).map(\.path)).map { Array(($0 ?? "").utf8) }
   }
 
   /// Access and modification time for `utimensat` and similar calls.

@@ -535,7 +535,7 @@ type Share struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the person who chooses the members, at first the one who made the share. The manager may write.
+	// The path of the person who chooses the members, at first the share's maker. The manager may write.
 	Manager string `protobuf:"bytes,1,opt,name=manager,proto3" json:"manager,omitempty"`
 	// The other people, at most 256.
 	Members []*ShareMember `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`

@@ -30,10 +30,13 @@ package enum ShareRefusal: Hashable, Sendable {
     case .tooLarge: "The folder is too large to check the owners of its files; move it in parts, or ask the owner of /."
     case .notAPerson(let path):
       "The path \(path) belongs to no known person; 'btrpc user list' shows the people, whose devices share their role."
-    case .manager: "The manager of a share can always write; for another manager, end the share and make it again."
+    case .manager:
+      "A share needs a manager who can write; the owner of / can choose another with 'btrpc share add --manager'."
     case .notShared: "This is not a shared folder; 'btrpc share list' shows the shared folders."
     case .root: "The root directory cannot be shared; share a folder in it."
-    case .grantOnDirectory: "A grant on a directory has no effect in a shared folder; use 'btrpc share add'."
+    case .grantOnDirectory:
+      "A grant on a directory has no effect in a shared folder; use 'btrpc share add'. A shared subfolder has only its "
+        + "own members, so also name the present ones, whom 'btrpc access' shows."
     }
   }
 

@@ -12,7 +12,7 @@ enum EntryRemoval {
   {
     let directory = try edit.originalRecord(of: parent).attributes.part
     guard access.isSticky(directory, for: edit.caller), let path = edit.caller.path else { return }
-    let owner = try await edit.draft(file).currentAttributes?.rules.owner
+    let owner = try await edit.draft(file).currentAttributes?.ownerInStickyDirectory
     guard owner == path else { throw .permissionDenied }
   }
 

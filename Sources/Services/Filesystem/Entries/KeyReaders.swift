@@ -18,10 +18,11 @@ enum KeyReaders {
   ///   - isAccepted: whether the caller accepts more readers. This counts only for the file's owner and the owner of
   ///     the root directory. For a directory it counts only for the latter, because other owners' files in it would
   ///     become readable, too.
+  ///   - share: a share whose people can read the file, and everything in it, at the new place even without keys.
   /// - Throws: `moreReaders`.
   static func requireNoMoreReaders(
     of file: FileID, from present: [FileID], to new: [FileID], _ access: PathAccess, isAccepted: Bool,
-    _ edit: inout Edit
+    besides share: Share? = nil, _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard present != new, let caller = edit.caller.path else { return }
     let gained = try await Self.readcapHolders(of: Filesystem.unsharedAncestors(new, for: present), &edit)
@@ -38,17 +39,18 @@ enum KeyReaders {
       }
     }
     guard !readers.isEmpty, let attributes = try await edit.draft(file).currentAttributes else { return }
-    for readcap in attributes.readcaps { readers.remove(readcap.principal) }
-    if attributes.type != .directory {
-      // Principals who may read the file by its mode are not new readers.
-      for reader in readers.sorted() {
-        var person: TreePath = reader
-        if DeviceClaim.possiblePerson(of: reader) != nil {
-          person = await edit.filesystem.credential(of: reader)?.device?.person ?? reader
-        }
-        if (access.share == nil ? .open : access).permits(.read, by: attributes, for: .principal(person)) {
-          readers.remove(reader)
-        }
+    for reader in readers.sorted() {
+      var person: TreePath = reader
+      if DeviceClaim.possiblePerson(of: reader) != nil {
+        person = await edit.filesystem.credential(of: reader)?.device?.person ?? reader
+      }
+      let isFile: Bool = attributes.type != .directory
+      let ignoresKey: Bool = isFile && access.share != nil && person == attributes.rules.owner
+      // Principals who may read the file anyway are not new readers.
+      if !ignoresKey && attributes.readcapHolders.contains(reader) || share?.role(of: .principal(person)) != nil
+        || isFile && (access.share == nil ? .open : access).permits(.read, by: attributes, for: .principal(person))
+      {
+        readers.remove(reader)
       }
     }
     guard !readers.isEmpty else { return }

@@ -141,19 +141,20 @@ package struct Renames: Sendable {
     if target?.fileID == entry.fileID, rename.exchanges || !rename.noReplace { return entry.fileID }
     var isVersion = false
     if let place = rename.placeInTrash { isVersion = try await Restoration.prepare(&entry, at: place, rename, &edit) }
-    try await self.requireMovable(entry, rename, scan, &edit)
     if rename.exchanges {
       guard let target else { throw .notFound }
       try await self.exchange(entry, with: target, rename, displacement, scan, &edit)
       return entry.fileID
     }
+    let effect: CrossingEffect = try await self.requireMovable(entry, rename, scan, &edit)
     var history = isVersion ? FileHistory(in: rename.from) : try await FileHistory(of: entry, in: rename.from, &edit)
     let before = try await edit.attributes(of: entry.fileID)
+    try await effect.apply(to: &entry, &edit)
     try await edit.removeEntry(rename.fromName, in: rename.from)
     var inherited: [FileHistory.Item] = []
     if let target, try await self.requireReplaceable(target, by: entry, rename, displacement, &edit) {
       let former = try await edit.attributes(of: target.fileID)
-      try await Self.inheritAccess(from: former, for: entry, rename, &edit)
+      if effect.newOwner == nil { try await Self.inheritAccess(from: former, for: entry, rename, &edit) }
       let successor = Displacement.Successor(
         name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
       // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
@@ -178,7 +179,8 @@ package struct Renames: Sendable {
   ) async throws(FilesystemError) {
     guard other.type != .credential else { throw .wrongType }
     try await EntryRemoval.checkSticky(other.fileID, in: rename.to, rename.targetAccess, &edit)
-    try await self.requireMovable(other, rename.reversed, scan, &edit)
+    let effect: CrossingEffect = try await self.requireMovable(entry, rename, scan, &edit)
+    let otherEffect: CrossingEffect = try await self.requireMovable(other, rename.reversed, scan, &edit)
     var sides: [(entry: DirectoryEntry, rename: Rename, attributes: AttributesPart, history: FileHistory)] = []
     for (entry, rename) in [(entry, rename), (other, rename.reversed)] {
       let history = try await FileHistory(of: entry, in: rename.from, &edit)
@@ -187,6 +189,7 @@ package struct Renames: Sendable {
     }
     for (var side, opposite) in zip(sides, sides.reversed()) {
       try await Self.inheritAccess(from: opposite.attributes, for: side.entry, side.rename, &edit)
+      try await (side.entry.fileID == entry.fileID ? effect : otherEffect).apply(to: &side.entry, &edit)
       let after = try await edit.attributes(of: side.entry.fileID)
       try await side.history.pass(from: side.attributes, to: after, side.rename.sourceAccess, &edit)
       try await displacement.move(&side.history, of: side.attributes, side.rename, &edit)
@@ -223,17 +226,15 @@ package struct Renames: Sendable {
   /// Requires that a file or directory may be moved to the new parent. Does not check names.
   private func requireMovable(
     _ entry: DirectoryEntry, _ rename: Rename, _ scan: ConsentScan, _ edit: inout Edit
-  ) async throws(FilesystemError) {
-    try await KeyReaders.requireNoMoreReaders(
-      of: entry.fileID, from: rename.sourceAncestors, to: rename.targetAncestors, rename.sourceAccess,
-      isAccepted: rename.acceptsReaders, &edit)
-    try await ShareConsent.requireMovable(entry, rename, scan, &edit)
-    guard entry.type == .directory else { return }
+  ) async throws(FilesystemError) -> CrossingEffect {
+    let effect: CrossingEffect = try await ShareConsent.requireMovable(entry, rename, scan, &edit)
+    guard entry.type == .directory else { return effect }
     if rename.from.fileID != rename.to.fileID { try await edit.require(rename.to.fileID, outside: entry.fileID) }
     // Read the record first. If another request then adds a credential below, the directory gets a new version, and
     // this commit fails.
     _ = try await edit.draft(entry.fileID)
     if try await self.core.containsCredential(entry) { throw .wrongType }
+    return effect
   }
 
   /// Adds and returns the new entry of a renamed inode.
@@ -258,13 +259,11 @@ package struct Renames: Sendable {
       inheritance == .groupAndAccessList || draft.currentLinks?.count == 1, let own = draft.currentAttributes?.rules
     else { return }
     let group = try edit.originalRecord(of: rename.from).attributes.part.rules.group
-    let granted: AttributesPart = rename.targetAccess.effective(former)
-    var inherited: AccessRules = former.rules
+    // In a share, the file keeps its owner.
+    let passed: AttributesPart = rename.targetAccess.share == nil ? former : OwnerChange.transfer(former, to: own.owner)
+    let granted: AttributesPart = rename.targetAccess.effective(passed)
+    var inherited: AccessRules = passed.rules
     inherited.entries = granted.rules.entries
-    // In a share, the file keeps its owner. With another one, a key that its owner gave itself would begin to count.
-    if rename.targetAccess.share != nil, inherited.owner != own.owner {
-      (inherited.owner, inherited.mode) = (own.owner, inherited.mode.withoutEffectiveSetID)
-    }
     let rules = own.inheritingFromReplacedFile(
       inherited, inheriting: inheritance, directoryGroup: group, by: edit.caller)
     guard rules != own else { return }

@@ -18,6 +18,7 @@ final class ConsentScan: Sendable {
     var linked: [(name: PathComponent, parents: [FileID])] = []
     var firstForeign: (name: PathComponent, owner: TreePath)?
     var firstCredential: PathComponent?
+    var hasTrash: Bool = false
   }
 
   private struct Visit: Sendable {
@@ -26,43 +27,115 @@ final class ConsentScan: Sendable {
     let access: PathAccess
     /// The directory's name in errors; nil if the caller may not see it.
     let label: String?
+    /// Inside an automatic share that dissolves, the files leave that share.
+    var crossing: ShareCrossing
+  }
+
+  private struct Mover: Sendable {
+    let path: TreePath
+    let ownsRoot: Bool
+
+    func dissolves(_ share: Share, _ crossing: ShareCrossing) -> Bool {
+      share.isAutomatic && crossing.to != nil && (self.ownsRoot || share.manager == self.path)
+    }
+
+    /// Whether any content can make the crossing fail.
+    func isRestricted(_ crossing: ShareCrossing) -> Bool {
+      !self.ownsRoot && (crossing.needsConsent(by: self.path) || !crossing.allowsOtherNames(by: self.path))
+    }
   }
 
   private static let directoriesMax: Int = 16_384
   private static let entriesMax: Int = 500_000
   /// A gateway needs a call for each record.
   private static let entriesAtGatewayMax: Int = 20_000
+  /// For a scan that looks only for shared folders.
+  private static let entriesInSearchMax: Int = 5_000
+  private static let dissolvedMax: Int = 64
+  /// A tree that keeps changing must not stop a caller who may move any content.
+  private static let unrestrictedAttemptsMax: Int = 16
   private static let labelByteCountMax: Int = 512
 
   private let summaries: Mutex<[FileID: Summary]> = Mutex([:])
+  private let unrestrictedAttempts: Mutex<[FileID: Int]> = Mutex([:])
 
-  /// Requires that the edit's caller may take a directory and its contents across.
+  /// Requires that the edit's caller may take a directory and its contents across. The caller must apply the result.
   ///
   /// - Parameter endsShare: whether the directory's own share ends, so that its contents count.
   /// - Throws: `shareRefused`.
   func require(
     _ crossing: ShareCrossing, of top: InodeState, named name: PathComponent?, _ access: PathAccess,
     endsShare: Bool = false, _ edit: inout Edit
-  ) async throws(FilesystemError) {
-    let (core, identity): (Filesystem, CallerIdentity) = (edit.filesystem, edit.caller)
-    guard let caller = identity.path else { throw .permissionDenied }
-    guard crossing.needsConsent || !crossing.allowsOtherNames(by: caller),
-      try await !core.ownsRootDirectory(identity)
-    else { return }
-    var waiting: [Visit] = [Visit(directory: top, access: access, label: name?.description)]
+  ) async throws(FilesystemError) -> CrossingEffect {
+    guard let caller = edit.caller.path else { throw .permissionDenied }
+    let mover = Mover(path: caller, ownsRoot: try await edit.filesystem.ownsRootDirectory(edit.caller))
+    var start = Visit(directory: top, access: access, label: name?.description, crossing: crossing)
+    var effect = CrossingEffect()
+    if !endsShare, let share = try await edit.attributes(of: top.fileID).share {
+      guard try Self.enter(share, &start, mover, &effect) else { return effect }
+    }
+    if mover.isRestricted(start.crossing) { return try await self.walk(from: start, mover, effect, &edit) }
+    if crossing.from != nil, crossing.to != nil { return effect }
+    let attempt: Int = self.unrestrictedAttempts.withLock { attempts in
+      attempts[top.fileID, default: 0] += 1
+      return attempts[top.fileID, default: 0]
+    }
+    do throws(FilesystemError) {
+      if attempt <= Self.unrestrictedAttemptsMax { return try await self.walk(from: start, mover, effect, &edit) }
+    } catch {
+      switch error {
+      case .shareRefused, .noKey, .dataLoss, .sector(.dataLoss):
+        self.unrestrictedAttempts.withLock { $0[top.fileID] = Self.unrestrictedAttemptsMax }
+      default: throw error
+      }
+    }
+    // The contents are unknown, so they may belong to other people.
+    if crossing.to == nil { effect.automaticShare = Share(manager: caller, isAutomatic: true) }
+    return effect
+  }
+
+  /// Requires that a shared folder may cross, and returns whether it dissolves, so that its contents cross, too.
+  private static func enter(
+    _ share: Share, _ visit: inout Visit, _ mover: Mover, _ effect: inout CrossingEffect
+  ) throws(FilesystemError) -> Bool {
+    guard mover.dissolves(share, visit.crossing) else {
+      if mover.ownsRoot || visit.crossing.allows(share, by: mover.path) { return false }
+      throw .shareRefused(.sharedFolder(file: visit.label))
+    }
+    guard effect.dissolved.count < Self.dissolvedMax else { throw .shareRefused(.tooLarge) }
+    effect.dissolved.append(visit.directory.fileID)
+    visit.crossing = ShareCrossing(from: share, to: visit.crossing.to)
+    return true
+  }
+
+  /// Adds conditions to the edit only if the result depends on them.
+  private func walk(
+    from start: Visit, _ mover: Mover, _ initial: CrossingEffect, _ edit: inout Edit
+  ) async throws(FilesystemError) -> CrossingEffect {
+    let (core, identity, caller): (Filesystem, CallerIdentity, TreePath) = (edit.filesystem, edit.caller, mover.path)
+    let isRestricted: Bool = mover.isRestricted(start.crossing)
+    var effect: CrossingEffect = initial
+    effect.readers = start.crossing.to
+    var waiting: [Visit] = [start]
+    var conditions: [Commit.Condition] = edit.conditions
     var entered: Set<FileID> = []
     // The directories in which files have names, each with the label of one such file.
     var linkedFrom: [FileID: String?] = [:]
     var room: Int = core.member == nil ? Self.entriesAtGatewayMax : Self.entriesMax
-    while let visit = waiting.popLast() {
+    if !isRestricted, start.crossing.to != nil { room = Self.entriesInSearchMax }
+    while var visit = waiting.popLast() {
       guard let record = try await core.newestVersion(visit.directory)?.record else { continue }
       let attributes: AttributesPart = record.attributes.part
-      edit.conditions.append(.init(record.fileID, record.version))
-      if attributes.share != nil, !endsShare || record.fileID != top.fileID {
-        guard crossing.allowsSharedFolders(by: caller) else { throw .shareRefused(.sharedFolder(file: visit.label)) }
+      conditions.append(.init(record.fileID, record.version))
+      if let share = attributes.share, record.fileID != start.directory.fileID,
+        try !Self.enter(share, &visit, mover, &effect)
+      {
+        effect.readers = nil
         continue
       }
-      if crossing.needsConsent, attributes.rules.owner != caller {
+      let crossing: ShareCrossing = visit.crossing
+      let needsConsent: Bool = isRestricted && crossing.needsConsent(by: caller)
+      if needsConsent, attributes.rules.owner != caller {
         throw Self.noConsent(of: attributes.rules.owner, visit.label)
       }
       guard attributes.servedByGeneration == nil, !attributes.isCutOff else {
@@ -70,27 +143,38 @@ final class ConsentScan: Sendable {
       }
       let summary: Summary = try await self.summary(of: visit.directory, record.version, room: room, caller, core)
       room -= summary.entryCount
-      guard edit.conditions.count + waiting.count + summary.directories.count <= Self.directoriesMax else {
+      guard conditions.count + waiting.count + summary.directories.count <= Self.directoriesMax else {
         throw .shareRefused(.tooLarge)
       }
+      if crossing.to == nil, attributes.rules.owner != caller || summary.firstForeign != nil {
+        effect.automaticShare = Share(manager: caller, isAutomatic: true)
+        if !isRestricted { return effect }
+      }
+      // A key would open the private trash, which stays closed to members.
+      if crossing.from == nil, summary.hasTrash { effect.readers = nil }
       let label: String? = visit.access.permitsEntering(attributes, with: .read, for: identity) ? visit.label : nil
-      if let name = summary.firstCredential { throw .shareRefused(.unchecked(file: Self.label(name, in: label))) }
-      if crossing.needsConsent, let foreign = summary.firstForeign {
+      if isRestricted, let name = summary.firstCredential {
+        throw .shareRefused(.unchecked(file: Self.label(name, in: label)))
+      }
+      if needsConsent, let foreign = summary.firstForeign {
         throw Self.noConsent(of: foreign.owner, Self.label(foreign.name, in: label))
       }
       entered.insert(record.fileID)
-      for file in summary.linked where !crossing.allowsOtherNames(by: caller) {
+      for file in summary.linked where isRestricted && !crossing.allowsOtherNames(by: caller) {
         for parent in file.parents { linkedFrom.updateValue(Self.label(file.name, in: label), forKey: parent) }
       }
       let inside: PathAccess = visit.access.entering(attributes, for: identity)
       for entry in summary.directories {
         let directory: InodeState = try await core.state(of: entry)
-        waiting.append(Visit(directory: directory, access: inside, label: Self.label(entry.name, in: label)))
+        waiting.append(
+          Visit(directory: directory, access: inside, label: Self.label(entry.name, in: label), crossing: crossing))
       }
     }
     if let outside = linkedFrom.first(where: { !entered.contains($0.key) }) {
       throw .shareRefused(.otherNames(file: outside.value))
     }
+    edit.conditions = conditions
+    return effect
   }
 
   /// - Parameter version: was read before the entries. If they are newer, the condition on this version fails.
@@ -104,6 +188,7 @@ final class ConsentScan: Sendable {
       summary.entryCount += page.entries.count
       guard summary.entryCount <= room else { throw .shareRefused(.tooLarge) }
       guard !Task.isCancelled else { throw .sector(.busy) }
+      if page.entries.contains(where: \.name.isInTrash) { summary.hasTrash = true }
       summary.directories += page.entries.filter { $0.type == .directory }
       try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
         for (index, entry) in page.entries.enumerated() where entry.type != .directory {

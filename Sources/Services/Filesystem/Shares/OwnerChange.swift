@@ -16,7 +16,7 @@ enum OwnerChange {
     next.rules.entries.removeAll { entry in
       switch entry.subject {
       case .principal(let principal): principal == former
-      case .group(let group): group.isAncestor(of: former)
+      case .group(let group): group.isRoot || group.isAncestor(of: former)
       }
     }
     next.readcaps.removeAll { $0.principal == former || DeviceClaim.possiblePerson(of: $0.principal) == former }

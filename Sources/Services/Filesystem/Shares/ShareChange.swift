@@ -9,12 +9,19 @@ package enum ShareChange: Sendable {
   /// Adds members or changes their roles. Makes the share if necessary.
   case add([Share.Member])
   case remove([TreePath])
+  /// Makes a person the manager, and the former manager a writer. Makes the share if necessary.
+  case appoint(TreePath)
   case end
 
   init(_ request: Blocktree_V1_ChangeShareRequest) throws(FilesystemError) {
     let count: Int = request.add.count + request.remove.count
     guard count <= Share.membersMax else { throw .tooLarge("members", limit: Share.membersMax, found: count) }
     switch (request.add.isEmpty, request.remove.isEmpty, request.end) {
+    case _ where request.asManager:
+      guard count == 1, !request.end, let member = request.add.first, member.mayWrite else {
+        throw .invalid(field: "as_manager")
+      }
+      self = .appoint(try TreePath(request: member.person))
     case (_, true, false):
       self = .add(
         try request.add.map { member throws(FilesystemError) in
@@ -27,24 +34,42 @@ package enum ShareChange: Sendable {
     }
   }
 
+  var mayMakeShare: Bool {
+    switch self {
+    case .add, .appoint: true
+    case .remove, .end: false
+    }
+  }
+
   /// The named paths that must belong to people. A member can be removed even after its credential.
   func peopleToVerify(in share: Share) -> [TreePath] {
     switch self {
     case .add(let members): members.map(\.person)
     case .remove(let people): people.filter { share.role(of: .principal($0)) == nil }
+    case .appoint(let person): [person]
     case .end: []
     }
   }
 
   /// The share after the change; nil if it ends.
-  func applied(to former: Share) throws(FilesystemError) -> Share? {
+  ///
+  /// - Parameter rootOwner: the caller, if it owns the root directory. It takes the place of a manager that it removes.
+  func applied(to former: Share, rootOwner: TreePath?) throws(FilesystemError) -> Share? {
     var share: Share = former
     switch self {
     case .end: return nil
     case .remove(let people):
-      guard !people.contains(share.manager) else { throw .shareRefused(.manager) }
-      share.members.removeAll { people.contains($0.person) }
+      if people.contains(share.manager) {
+        guard let rootOwner, !people.contains(rootOwner) else { throw .shareRefused(.manager) }
+        share.manager = rootOwner
+      }
+      share.members = former.members.filter { !people.contains($0.person) && $0.person != share.manager }
+    case .appoint(let person):
+      guard rootOwner != nil else { throw .shareRefused(.manager) }
+      share = Share(manager: person, members: former.members.filter { $0.person != person })
+      return try Self.add([Share.Member(former.manager, mayWrite: true)]).applied(to: share, rootOwner: rootOwner)
     case .add(let members):
+      share.isAutomatic = false
       guard !members.contains(Share.Member(share.manager, mayWrite: false)) else { throw .shareRefused(.manager) }
       for member in members where member.person != share.manager {
         share.members.removeAll { $0.person == member.person }

@@ -6,20 +6,33 @@ internal import Trust
 
 /// A change of the share that decides about a file.
 struct ShareCrossing: Sendable {
-  /// The manager of the share that the file leaves; nil if it was not shared.
-  let from: TreePath?
-  /// The manager of the share that the file enters; nil if it will not be shared.
-  let to: TreePath?
+  /// The share that the file leaves; nil if it was not shared.
+  let from: Share?
+  /// The share that the file enters; nil if it will not be shared.
+  let to: Share?
 
   /// Whether the file's owner must agree. An owner who has agreed once trusts all choices of that manager.
-  var needsConsent: Bool { self.to != nil && self.to != self.from }
+  var needsConsent: Bool { self.to != nil && self.to?.manager != self.from?.manager }
 
-  /// Whether a caller may bring a shared folder along. Its people would keep it after leaving the share around it.
-  func allowsSharedFolders(by caller: TreePath) -> Bool { (self.to ?? caller) == caller }
+  /// Whether a caller needs that consent. A writer of both shares does not, because it could copy the file.
+  func needsConsent(by caller: TreePath) -> Bool {
+    self.needsConsent && !(self.from?.hasWriter(caller) == true && self.to?.hasWriter(caller) == true)
+  }
+
+  /// Whether a caller may bring a shared folder along. Its people keep it after leaving the share around it, so that
+  /// share's manager decides. A writer of the folder may take it out of its manager's outer share, and bring it back.
+  func allows(_ folder: Share, by caller: TreePath) -> Bool {
+    let mayUndo: Bool = folder.hasWriter(caller)
+    if let from = self.from, from.manager != caller, folder.manager != caller {
+      guard mayUndo, folder.manager == from.manager else { return false }
+    }
+    guard let to = self.to, to.manager != caller else { return true }
+    return mayUndo && folder.manager == to.manager && (self.from?.manager ?? caller) == caller
+  }
 
   /// Whether a caller may leave names of a file on both sides. A removed member could read on under the other name.
   func allowsOtherNames(by caller: TreePath) -> Bool {
-    (self.from ?? caller) == caller && (self.to ?? caller) == caller
+    (self.from?.manager ?? caller) == caller && (self.to?.manager ?? caller) == caller
   }
 
   /// The crossing between two directories; nil if the same share, or none, decides about both.
@@ -38,9 +51,9 @@ struct ShareCrossing: Sendable {
     let from = try await Self.innermostShare(on: source, after: common, binding: generation, &edit)
     let to = try await Self.innermostShare(on: target, after: common, binding: generation, &edit)
     if from == nil, to == nil { return nil }
-    if let from, let to { return ShareCrossing(from: from.manager, to: to.manager) }
+    if let from, let to { return ShareCrossing(from: from, to: to) }
     let around = try await Self.innermostShare(on: Array(target.prefix(common)), binding: generation, &edit)
-    return ShareCrossing(from: (from ?? around)?.manager, to: (to ?? around)?.manager)
+    return ShareCrossing(from: from ?? around, to: to ?? around)
   }
 
   /// The share that decides about the files in the last directory of a way from the home.

@@ -79,7 +79,7 @@ package struct Shares: Sendable {
     try await self.core.requireFileOrRootOwner(of: folder.known.record, access, caller)
     try await access.requireManagerIfShared(of: attributes, caller, in: self.core)
     if let share = attributes.share { return share }
-    guard case .add = change, let manager = caller.path else { throw .shareRefused(.notShared) }
+    guard change.mayMakeShare, let manager = caller.path else { throw .shareRefused(.notShared) }
     guard attributes.fileID != .rootDirectory else { throw .shareRefused(.root) }
     try Filesystem.requireOutsideTrash(folder.place.path)
     let owner: TreePath = attributes.rules.owner
@@ -98,12 +98,14 @@ package struct Shares: Sendable {
     guard let record = try await edit.originalRecord(file), record.attributes.part.version == checked.version else {
       throw .keyOutdated(file)
     }
-    let share: Share? = try change.applied(to: initial)
+    let rootOwner: TreePath? = try await self.core.ownsRootDirectory(edit.caller) ? edit.caller.path : nil
+    let share: Share? = try change.applied(to: initial, rootOwner: rootOwner)
+    var effect = CrossingEffect()
     let makesOrEnds: Bool = checked.share == nil || share == nil
     if makesOrEnds {
       let around: Share? = try await self.share(around: record, at: folder.place, &edit)
-      let crossing = ShareCrossing(from: (checked.share ?? around)?.manager, to: (share ?? around)?.manager)
-      try await scan.require(
+      let crossing = ShareCrossing(from: checked.share ?? around, to: share ?? around)
+      effect = try await scan.require(
         crossing, of: folder.state, named: folder.place.path.components.last, folder.place.access,
         endsShare: share == nil, &edit)
     }
@@ -111,6 +113,7 @@ package struct Shares: Sendable {
       attributes.share = share
       if makesOrEnds { (attributes.rules.mode, attributes.rules.entries) = (Mode(truncating: 0o700), []) }
     }
+    try await effect.changeShares(at: file, &edit)
   }
 
   /// The share that decides about the directory above a folder, both now and at the commit.

@@ -39,7 +39,9 @@ package struct AccessAdvice: Sendable {
       if isDirectory, permission & 1 == 0, !holder.mayEnter {
         return ["without x, \(holder.who) cannot open or add files here; grant \(writes ? "rwx" : "rx")"]
       }
-      if reads && !holder.mayRead || writes && !holder.mayWrite {
+      if reads && !holder.mayRead
+        || writes && !holder.mayWrite && (!isDirectory || isGroup || report.isShared || holder.mayEnter)
+      {
         return ["the grant has no effect inside a shared or closed directory; grant to single people instead"]
       }
       guard isDirectory, !holder.mayEnter, report.coversDirectories else { return [] }
@@ -83,15 +85,14 @@ package struct AccessAdvice: Sendable {
     }
   }
 
-  /// The access to a shared folder that its share does not give.
-  ///
-  /// - Parameter keyHolders: named if the check fails.
-  package func afterSharing(_ path: String, keyHolders: [String] = []) async -> [String] {
-    await self.checking(path, otherwise: keyHolders.map { "\($0) has a key that opens this folder" }) { report in
+  /// The people that a new share locks out of the share around it, and the access that the share does not give.
+  package func afterSharing(_ path: String, _ result: ShareResult) async -> [String] {
+    await self.checking(path, otherwise: result.keyHolders.map { "\($0) has a key that opens this folder" }) { report in
+      let excluded: [String] = result.former == nil ? await self.excludedMembers(report) : []
       let keys: [String] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
         .map { "\($0.who) can also read everything here, by the \($0.why)" }
       let search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
-      return await keys + Self.lines(search, "also") + self.links(at: report)
+      return await excluded + keys + Self.lines(search, "also") + self.links(at: report)
     }
   }
 
@@ -101,15 +102,36 @@ package struct AccessAdvice: Sendable {
     }
   }
 
-  /// - Parameter people: the former members.
-  package func afterEndingShare(_ path: String, people: [String]) async -> [String] {
-    await self.checking(path) { report in
+  package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [String] {
+    let note: String? = result.info.automaticShareNote
+    let people: [String] = (result.former?.members.map(\.person) ?? []).filter { $0 != result.info.share?.manager }
+    return await self.checking(path, otherwise: note.map { [$0] } ?? []) { report in
       let rule: String =
         report.isShared
-        ? "the share above decides from now on; its readers are \(report.readersText)"
-        : "owners and modes decide again, so all former members, even removed ones, reach the files that they own"
-      return await [rule] + self.remainingAccess(of: people, isGroup: false, report)
+        ? "the share above decides from now on; its readers are \(report.readersText)" : "owners and modes decide again"
+      return await [note ?? rule] + self.remainingAccess(of: people, isGroup: false, report)
     }
+  }
+
+  /// The people of the share around a shared folder who do not belong to it, with the commands that add them.
+  private func excludedMembers(_ report: AccessReport) async -> [String] {
+    guard let inner = report.sharedFolder, let parent = RemotePath(text: report.path).parent else { return [] }
+    do {
+      guard let outer = try await self.client.access(to: parent.text).sharedFolder else { return [] }
+      let present: Set<String> = Set([inner.manager] + inner.writers + inner.readers)
+      let roles: [([String], [String])] = [([outer.manager] + outer.writers, []), (outer.readers, ["--read-only"])]
+      return roles.compactMap { members, flags in
+        let people: [String] = members.filter { !present.contains($0) }
+        if people.isEmpty { return nil }
+        let words: String = ([report.path] + people + flags).map(ShellWord.quoted).joined(separator: " ")
+        return "the share \(outer.path) no longer gives \(Diagnosis.list(people)) access here; "
+          + "to keep it: btrpc share add \(words)"
+      }
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      // Any other caller would be the manager of the share around the folder, and could see it.
+      guard report.rootOwner == self.client.profile.person else { return [] }
+    } catch {}
+    return ["the directory above could not be checked; if it is shared, its members have no access here unless added"]
   }
 
   private func checking(_ path: String, otherwise: [String] = [], _ check: (AccessReport) async -> [String]) async

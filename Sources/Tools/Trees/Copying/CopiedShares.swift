@@ -23,7 +23,7 @@ struct CopiedShares: Sendable {
 
   /// Whether the copy of a file in a share will be outside all shares, where its mode counts.
   func leavesShares(_ original: FileInfo) -> Bool {
-    original.sharePermission != nil && !self.isInShare && !(self.isMove && original.share != nil)
+    original.sharePermission != nil && !self.isInShare && !(self.isMove && original.share?.isAutomatic == false)
   }
 
   /// The original without permissions that give no access there, but would give access to the copy.
@@ -31,6 +31,11 @@ struct CopiedShares: Sendable {
     var info: FileInfo = original
     info.access = self.isInShare && info.type == .directory ? [] : info.effectiveAccessList
     if self.leavesShares(original) {
+      if let caller = self.client.profile.person, !caller.utf8.elementsEqual(info.owner.utf8) {
+        info.owner = caller
+        info.access = original.accessList(inheritedBy: info)
+        info.mode = FileMode(rawValue: info.mode.rawValue | 0o600)
+      }
       info.mode = FileMode(rawValue: info.mode.rawValue & 0o700 | (info.type == .directory ? 0o700 : 0o400))
     }
     return info
@@ -45,11 +50,12 @@ struct CopiedShares: Sendable {
       "\(path): this move needs a copy, which would lose the folder's share; ask its manager, \(manager), to move it")
   }
 
-  /// Gives the empty copy of a directory the share of the original, and returns the value for its entries.
+  /// Gives the empty copy of a directory the share of the original, and returns the value for its entries. An
+  /// automatic share is not needed there: outside shares, all copies become the caller's private files.
   func entering(_ original: FileInfo, copiedTo path: RemotePath, note: (String) -> Void) async throws -> CopiedShares {
-    guard self.isMove, let members = original.share?.members else { return self }
+    guard self.isMove, let share = original.share, !share.isAutomatic else { return self }
     try await self.client.share(path.text, with: [])
-    for member in members {
+    for member in share.members {
       do {
         try await self.client.share(path.text, with: [member.person], readOnly: !member.mayWrite)
       } catch let error as BlocktreeError where error.metadata["cause"] == "NOT_A_PERSON" {

@@ -51,6 +51,7 @@ package struct CrossClusterMove: Sendable {
       let info = try await self.client.rename(
         source.text, to: destination.text, replaces: self.replaces, acceptsReaders: acceptsReaders,
         inheriting: self.inheritance)
+      if let note = info.automaticShareNote { self.note("\(destination): \(note)") }
       return (info, false)
     } catch let error as BlocktreeError
       where error.reason == .crossGeneration || error.reason == .moreReaders && acceptsReaders
@@ -207,9 +208,10 @@ package struct CrossClusterMove: Sendable {
     case .symbolicLink:
       let target = try await withErrorPath(source.text) { try await self.client.readSymbolicLink(source.text) }
       copy = try await withErrorPath(destination.text) {
-        try await self.client.makeSymbolicLink(destination.text, to: target)
-        return try await self.client.setAttributes(
-          destination.text, CopiedAttributes(info).symbolicLinkChanges, followsLink: false)
+        let link: FileInfo = try await self.client.makeSymbolicLink(destination.text, to: target)
+        let changes: AttributeChanges = CopiedAttributes(info).symbolicLinkChanges
+        if let given = try await self.give(link, at: destination, to: info.owner, with: changes) { return given }
+        return try await self.client.setAttributes(destination.text, changes, followsLink: false)
       }
     case .directory:
       try shares.requireManager(of: info, at: source)
@@ -345,22 +347,30 @@ package struct CrossClusterMove: Sendable {
     _ copy: FileInfo, at path: RemotePath, like original: FileInfo
   ) async throws -> FileInfo {
     var kept = CopiedAttributes(original)
+    if let given = try await self.give(copy, at: path, to: original.owner, with: kept.changes) { return given }
     if !copy.owner.utf8.elementsEqual(original.owner.utf8) {
-      if !self.isOwnerChangeRefused.isSet {
-        kept.owner = original.owner
-        do {
-          return try await self.client.setAttributes(path.text, kept.changes, followsLink: false)
-        } catch let error as BlocktreeError where error.reason == .permissionDenied {
-          self.isOwnerChangeRefused.set()
-          kept.owner = nil
-        }
-      }
+      kept.access = original.accessList(inheritedBy: copy)
       // Clear these bits for a new owner: programs would run with another principal's rights.
       kept.mode = kept.mode.withoutEffectiveSetID
     }
     // Set a directory's time in any case: writing its contents has changed it.
     guard original.type == .directory || kept.areMissing(from: copy) else { return copy }
     return try await self.client.setAttributes(path.text, kept.changes, followsLink: false)
+  }
+
+  /// Changes a copy's owner together with other attributes; nil if it has that owner, or the caller may not do this.
+  private func give(
+    _ copy: FileInfo, at path: RemotePath, to owner: String, with others: AttributeChanges
+  ) async throws -> FileInfo? {
+    guard !copy.owner.utf8.elementsEqual(owner.utf8), !self.isOwnerChangeRefused.isSet else { return nil }
+    var changes: AttributeChanges = others
+    changes.owner = owner
+    do {
+      return try await self.client.setAttributes(path.text, changes, followsLink: false)
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      self.isOwnerChangeRefused.set()
+      return nil
+    }
   }
 
   /// Makes a directory that only the caller may use until it is complete. Like a rename,

@@ -95,8 +95,8 @@ struct FileActions: Sendable {
     let trees = self.site.trees
     return await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { _ in
       do {
-        try await trees.move(path.text, to: newPath.text, replaces: false)
-        return .done
+        let moved: FileInfo = try await trees.move(path.text, to: newPath.text, replaces: false)
+        return moved.automaticShareNote.map { .doneWithNotes([$0]) } ?? .done
       } catch {
         return .failed(ErrorText.sentence(for: error, about: newPath.text, isNew: true))
       }

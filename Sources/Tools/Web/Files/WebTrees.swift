@@ -12,8 +12,10 @@ struct WebTrees: Sendable {
 
   var trashCopier: CrossClusterRestore { CrossClusterRestore(client: self.client, note: self.note) }
 
-  func move(_ path: String, to newPath: String, replaces: Bool) async throws {
-    _ = try await self.mover(replaces).run(RemotePath(text: path), to: RemotePath(text: newPath), acceptsReaders: false)
+  @discardableResult
+  func move(_ path: String, to newPath: String, replaces: Bool) async throws -> FileInfo {
+    try await self.mover(replaces).run(RemotePath(text: path), to: RemotePath(text: newPath), acceptsReaders: false)
+      .info
   }
 
   func copy(_ path: String, to newPath: String, replaces: Bool) async throws {

@@ -67,8 +67,9 @@ struct AccessActions: Sendable {
       _ = try await client.revoke(path, from: principal, isGroup: isGroup)
       return await advice.afterRevoke(path, from: principal, isGroup: isGroup, before: before)
     case .share:
-      _ = try await client.share(path, with: self.people(), readOnly: self.form["role"] != "writer")
-      return await advice.afterSharing(path)
+      let result: ShareResult = try await client.share(
+        path, with: self.people(), readOnly: self.form["role"] != "writer")
+      return await advice.afterSharing(path, result)
     case .unshare:
       let people: [String] = try self.people()
       _ = try await client.unshare(path, from: people)

@@ -33,7 +33,7 @@ class MovedCopy:
         self._copies: list[str] = []
         for entry, info in self._originals:
             is_special: bool = bool(info.unix.type) or (entry.type == "other" and not entry.is_link)
-            if is_special or info.HasField("share") or info.is_cut_off:
+            if is_special or (info.HasField("share") and not info.share.is_automatic) or info.is_cut_off:
                 message: str = (
                     f"{entry.path}: a copy in another cluster would lose its share, key or type; use 'btrpc mv'"
                 )
@@ -55,6 +55,13 @@ class MovedCopy:
             if not entry.is_link:
                 self._copy_extended_attributes(entry.path, path)
                 self._set_attributes(path, info)
+            elif not self._leaves_shares(info):
+                # Only the owner of / may give files away.
+                with contextlib.suppress(PermissionError):
+                    self._files.SetAttributes(fs.SetAttributesRequest(path=path, owner=info.owner))
+
+    def _leaves_shares(self, original: fs.FileInfo) -> bool:
+        return original.HasField("share_permission") and not self._is_in_share
 
     def _copy_extended_attributes(self, source: str, path: str) -> None:
         try:
@@ -75,7 +82,7 @@ class MovedCopy:
         if original.HasField("trash"):
             request.trash.CopyFrom(original.trash)
         # Modes have no effect in a share, so a file that leaves one stays private.
-        if self._is_in_share or not original.HasField("share_permission"):
+        if not self._leaves_shares(original):
             request.mode, request.owner, request.group = original.mode, original.owner, original.group
             request.set_access = not self._is_in_share
             request.access.extend(original.access)

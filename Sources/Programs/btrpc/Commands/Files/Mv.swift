@@ -14,6 +14,9 @@ struct Mv: ClientCommand {
       removes them, as between filesystems. They keep their mode, group, access list and extended attributes, and \
       also their owner if you own /; otherwise you become the owner. Hard links become separate files.
 
+      Another person's file that leaves a shared folder becomes your private file. A directory with such files becomes \
+      an automatic share, which is open only to you, until you move it into a shared folder again.
+
       A principal with the key of a directory can read everything in it, whatever the modes. If that would give a file \
       new readers, it is not moved, unless you own it and use --accept-readers.
 

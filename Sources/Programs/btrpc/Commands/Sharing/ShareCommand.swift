@@ -33,11 +33,12 @@ struct ShareAddCommand: ClientCommand {
       whether a person may write.
 
       The folder's owner or the owner of / can share it, and becomes its manager. If the folder has files of other \
-      owners, only the owner of / can.
+      owners, only the owner of / can. A shared folder inside another one has only its own members.
 
       EXAMPLES:
         btrpc share add /team /ann /bob
         btrpc share add /team /carl --read-only
+        btrpc share add /team /ann --manager
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -45,18 +46,28 @@ struct ShareAddCommand: ClientCommand {
   @Flag(help: "Let these people read, but not write.")
   var readOnly: Bool = false
 
+  @Flag(help: "Make this person the manager, and the former manager a writer. Only for the owner of /.")
+  var manager: Bool = false
+
   @Argument(help: "An existing directory.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
   @Argument(help: "People, such as /ann.", completion: RemotePath.completion, transform: RemotePath.parse)
   var people: [RemotePath]
 
+  func validate() throws {
+    guard !self.manager || self.people.count == 1 && !self.readOnly else {
+      throw ValidationError("With --manager, name one person, and leave out --read-only.")
+    }
+  }
+
   func run(_ client: Client) async throws {
     let path: String = self.path.text
     let result: ShareResult = try await withErrorPath(path) {
-      try await client.share(path, with: self.people.map(\.text), readOnly: self.readOnly)
+      if self.manager, let person = self.people.first { return try await client.share(path, managedBy: person.text) }
+      return try await client.share(path, with: self.people.map(\.text), readOnly: self.readOnly)
     }
-    let warnings: [String] = await AccessAdvice(client).afterSharing(path, keyHolders: result.keyHolders)
+    let warnings: [String] = await AccessAdvice(client).afterSharing(path, result)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
@@ -69,6 +80,8 @@ struct ShareRemoveCommand: ClientCommand {
     discussion: """
       They lose access within seconds, also to files that they made or have open. The command warns about access \
       that remains, such as a grant on a single file. Without members, the folder stays closed to all but its manager.
+
+      The owner of / can also remove the manager, and then becomes the manager.
 
       EXAMPLES:
         btrpc share remove /team /bob
@@ -86,7 +99,9 @@ struct ShareRemoveCommand: ClientCommand {
     let (path, people): (String, [String]) = (self.path.text, self.people.map(\.text))
     let result: ShareResult = try await withErrorPath(path) { try await client.unshare(path, from: people) }
     var warnings: [String] = self.people.map(\.pathInDomain)
-      .filter { result.former?.members.map(\.person).contains($0) == false }.map { "\($0) was not a member" }
+      .filter { $0 != result.former?.manager && result.former?.members.map(\.person).contains($0) == false }.map {
+        "\($0) was not a member"
+      }
     warnings += await AccessAdvice(client).afterUnsharing(path, people: people)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
@@ -98,8 +113,10 @@ struct ShareEndCommand: ClientCommand {
     commandName: "end",
     abstract: "Turn a shared folder back into an ordinary directory.",
     discussion: """
-      Owners and modes decide again, so former members reach the files that they own. To lock people out, use \
-      'btrpc share remove' instead. Inside another shared folder, that share decides from then on.
+      Owners and modes decide again. Inside another shared folder, that share decides instead.
+
+      Other people would reach the files that they own. So a folder with such files becomes an automatic share, which \
+      is open only to you.
 
       EXAMPLES:
         btrpc share end /team
@@ -113,8 +130,7 @@ struct ShareEndCommand: ClientCommand {
   func run(_ client: Client) async throws {
     let path: String = self.path.text
     let result: ShareResult = try await withErrorPath(path) { try await client.endShare(path) }
-    let people: [String] = result.former?.members.map(\.person) ?? []
-    let warnings: [String] = await AccessAdvice(client).afterEndingShare(path, people: people)
+    let warnings: [String] = await AccessAdvice(client).afterEndingShare(path, result)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
