@@ -847,6 +847,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
+        /// > 
+        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RemoveRequest` messages.
@@ -1682,6 +1684,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
+        /// > 
+        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -2517,6 +2521,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
+        /// > 
+        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RemoveRequest` message.
@@ -4679,6 +4685,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
+        /// > 
+        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -5830,6 +5838,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
+        /// > 
+        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -7136,6 +7146,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
     /// > DELEGATED.
+    /// > 
+    /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -8371,6 +8383,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
     /// > DELEGATED.
+    /// > 
+    /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -3859,6 +3859,18 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   /// Earlier releases ignore this field, and replace the file.
   public var mustBeNew: Bool = false
 
+  /// Recovers the domain's owner: the root key's signature of the SHA-256 of `credential`, with the purpose "owner
+  /// recovery". The caller may be anonymous. The credential must be a person's, with new keys, in the root cluster. It
+  /// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
+  /// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
+  /// the answer has `root_owner`. Idempotent; the other fields are ignored. The join package has only `start_from`.
+  /// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
+  public var rootSignature: Data = Data()
+
+  /// Stores the certificates of this connection in the credential file of the calling person, whose devices end with
+  /// the stored ones. Needs no permission. Idempotent; the other fields are ignored, and the answer is empty.
+  public var renewsCaller: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -3881,6 +3893,9 @@ public nonisolated struct Blocktree_V1_AddCredentialResponse: Sendable {
   public var hasJoinPackage: Bool {self._joinPackage != nil}
   /// Clears the value of `joinPackage`. Subsequent reads from it will return its default value.
   public mutating func clearJoinPackage() {self._joinPackage = nil}
+
+  /// For a request with `root_signature` and no credential: the path of the root directory's owner.
+  public var rootOwner: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -9175,7 +9190,7 @@ nonisolated extension Blocktree_V1_FilesystemResult: SwiftProtobuf.Message, Swif
 
 nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AddCredentialRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}operation\0\u{3}refuses_former_path\0\u{3}must_be_new\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}operation\0\u{3}refuses_former_path\0\u{3}must_be_new\0\u{3}root_signature\0\u{3}renews_caller\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -9187,6 +9202,8 @@ nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, 
       case 2: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.refusesFormerPath) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.mustBeNew) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.rootSignature) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.renewsCaller) }()
       default: break
       }
     }
@@ -9209,6 +9226,12 @@ nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, 
     if self.mustBeNew != false {
       try visitor.visitSingularBoolField(value: self.mustBeNew, fieldNumber: 4)
     }
+    if !self.rootSignature.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rootSignature, fieldNumber: 5)
+    }
+    if self.renewsCaller != false {
+      try visitor.visitSingularBoolField(value: self.renewsCaller, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -9217,6 +9240,8 @@ nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, 
     if lhs._operation != rhs._operation {return false}
     if lhs.refusesFormerPath != rhs.refusesFormerPath {return false}
     if lhs.mustBeNew != rhs.mustBeNew {return false}
+    if lhs.rootSignature != rhs.rootSignature {return false}
+    if lhs.renewsCaller != rhs.renewsCaller {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9224,7 +9249,7 @@ nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, 
 
 nonisolated extension Blocktree_V1_AddCredentialResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AddCredentialResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}join_package\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}join_package\0\u{3}root_owner\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -9233,6 +9258,7 @@ nonisolated extension Blocktree_V1_AddCredentialResponse: SwiftProtobuf.Message,
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._joinPackage) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.rootOwner) }()
       default: break
       }
     }
@@ -9246,11 +9272,15 @@ nonisolated extension Blocktree_V1_AddCredentialResponse: SwiftProtobuf.Message,
     try { if let v = self._joinPackage {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
     } }()
+    if !self.rootOwner.isEmpty {
+      try visitor.visitSingularStringField(value: self.rootOwner, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_AddCredentialResponse, rhs: Blocktree_V1_AddCredentialResponse) -> Bool {
     if lhs._joinPackage != rhs._joinPackage {return false}
+    if lhs.rootOwner != rhs.rootOwner {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

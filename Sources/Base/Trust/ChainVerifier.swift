@@ -34,6 +34,8 @@ package struct VerifiedCredential: Hashable, Sendable {
   /// The path to which ownership, permissions and quotas refer: for a device, its person's.
   package var actingPath: TreePath { self.device?.person ?? self.path }
   package var isLogin: Bool { self.device?.isLogin ?? false }
+  /// Whether the principal is neither a process nor a device.
+  package var isPerson: Bool { self.kind == .user && self.device == nil }
   /// The path that counts for the powers of a domain's or site's owner; nil for a login, which never has them.
   package var operatorPath: TreePath? { self.isLogin ? nil : self.actingPath }
   package var notAfter: Date { self.validity.notAfter }

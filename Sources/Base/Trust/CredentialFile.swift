@@ -185,6 +185,36 @@ package struct CredentialFile: Hashable, Sendable {
       addresses: addresses)
   }
 
+  /// The same file with renewed certificates for its key. The claims keep their signature, so this needs no authority.
+  package func replacing(chain: CertificateChain, verifier: ChainVerifier) throws(TrustError) -> CredentialFile {
+    func renewed(signer: CertificateChain?) throws(TrustError) -> CredentialFile {
+      let file: CredentialFile = CredentialFile(
+        chain: chain, marks: self.claims, marksSignature: self.claimsSignature, marksSigner: signer,
+        addresses: self.addresses)
+      _ = try file.verifyAsOfIssue(with: verifier)
+      return file
+    }
+    if let bySameIssuer = try? renewed(signer: nil) { return bySameIssuer }
+    let issuer: CertificateChain? = try? CertificateChain(Array(self.chain.certificates.dropFirst()))
+    return try renewed(signer: self.claimsSigner ?? issuer ?? CertificateChain(root: verifier.root))
+  }
+
+  /// Whether the certificate is for neither a process nor a device, unverified.
+  package var isForPerson: Bool {
+    guard let der = self.chain.certificates.first,
+      let subject = try? ParsedCertificate(der: der, domain: self.claims.domainPath.domain),
+      case .credential(.user) = subject.role
+    else { return false }
+    return subject.device == nil
+  }
+
+  /// When the first of its certificates expires, unverified. In the past if one cannot be parsed.
+  package var notAfter: Date {
+    self.chain.certificates.map {
+      (try? ParsedCertificate(der: $0, domain: self.claims.domainPath.domain))?.validity.notAfter ?? .distantPast
+    }.min() ?? .distantPast
+  }
+
   /// Verifies that the chain leads to the root, that an authority above the principal signed the claims for this very
   /// key and path, and that the principal signed the addresses.
   package func verify(with verifier: ChainVerifier, at time: Date) throws(TrustError) -> VerifiedCredentialFile {

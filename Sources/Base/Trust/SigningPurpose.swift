@@ -25,4 +25,6 @@ package enum SigningPurpose: String, Hashable, Sendable, CaseIterable {
   case connectionOffer = "connection offer"
   /// A process's statement about a file that a principal has open there.
   case openFile = "open file"
+  /// The root principal's order to make a credential the owner of the root directory.
+  case ownerRecovery = "owner recovery"
 }

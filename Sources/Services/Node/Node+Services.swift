@@ -139,6 +139,9 @@ extension Node {
       services += [
         MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, logger: self.logger),
         BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks() },
+        BackgroundJob(name: "RenewedCertificates") {
+          await PeriodicJob.run(every: .seconds(1)) { _ in await filesystem.credentials.own.storeNotedRenewals() }
+        },
         TrashCleanup(filesystem: filesystem, logger: self.logger),
       ]
     }

@@ -138,7 +138,7 @@ package final class SectorCluster: Sendable {
     } catch {
       throw SectorError(error, generation: generation)
     }
-    self.credentials = CredentialIndex(home: self.home.directory)
+    self.credentials = CredentialIndex(home: self.home.directory, now: now)
     self.changeFeed = ChangeFeed(
       incarnation: self.incarnation.number.rawValue, after: store.status().appliedIndex.rawValue)
     self.leases = LeaseKeeper(self.replica, generation: generation, now: uptime)

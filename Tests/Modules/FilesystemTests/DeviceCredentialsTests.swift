@@ -63,6 +63,45 @@ struct DeviceCredentialsTests {
     }
   }
 
+  @Test("A device ends when its person expires, and returns after a renewal", arguments: [false, true])
+  func expiry(isLogin: Bool) async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      let device = try domain.device("pc", of: ann, isLogin: isLogin)
+      try await filesystem.add(device)
+      let past = Validity(notBefore: .now - 200, notAfter: .now - 100)
+      try await filesystem.parts.credentials.own.storeRenewal(
+        domain.principal(.user, "/ann", keys: ann.keys, validity: past).credential)
+      #expect(!filesystem.isConfirmed(device.credential))
+
+      for keys in [ann.keys, PrincipalKeys()] {
+        filesystem.group.credentials.noteCertificate(
+          try domain.makeAuthority(for: "/").principal(.user, "/ann", keys: keys).credential)
+      }
+      await filesystem.parts.credentials.own.storeNotedRenewals()
+      #expect(filesystem.isConfirmed(device.credential))
+    }
+  }
+
+  @Test("People remove their own devices, also in a closed directory, and nothing else")
+  func ownDevices() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      func remove(_ target: TestPrincipal, by caller: TestPrincipal) async throws {
+        try await filesystem.parts.credentials.own.removeDevice(
+          target.path, OperationContext(caller: caller.credential.identity))
+      }
+      try await filesystem.makeDirectory("/staff", mode: 0o700)
+      let (bob, namesake) = (try domain.principal(.user, "/staff/bob"), try domain.principal(.user, "/staff/bob@a.org"))
+      let (pc, login) = (try domain.device("pc", of: bob), try domain.device("web", of: bob, isLogin: true))
+      for principal in [bob, namesake, pc, login] { try await filesystem.add(principal) }
+      for (target, caller) in [(pc, ann), (pc, login), (namesake, bob), (bob, pc)] {
+        await #expect(throws: FilesystemError.permissionDenied) { try await remove(target, by: caller) }
+      }
+      try await remove(login, by: pc)
+      try await remove(pc, by: bob)
+      #expect(try await filesystem.names("/staff").sorted() == ["bob", "bob@a.org"])
+    }
+  }
+
   @Test("A key keeps its role, only people have devices, and their number is limited")
   func refusals() async throws {
     try await self.withAnn { domain, filesystem, ann in

@@ -35,10 +35,13 @@ struct ExposureTests {
         #expect(empty?.message.hasPrefix("this directory has no processes") == true)
         #expect(await Self.ask(as: ann) == "NOT_EXPOSED")
 
-        async let _ = first.expose(owner, allowed: ["/sales"])
+        _ = try await owner.cluster.raiseFormatLevel()
+        let phone = try await cluster.addDevice("phone", of: "/salesman")
+        async let _ = first.expose(owner, allowed: ["/sales", "/salesman@phone"])
         try await first.start()
         try await eventually { await Self.ask(as: ann) == "first /sales/ann" }
         #expect(await Self.ask(as: bob) == "PERMISSION_DENIED")
+        #expect(await Self.ask(as: phone) == "first /salesman")
 
         let directory = "\(scratch.path)/host"
         let request = try Profile.makeKeysAndRequest(at: directory)
@@ -58,7 +61,7 @@ struct ExposureTests {
         // The first program still runs, but its server does not.
         #expect(await Self.ask(as: ben) == "NOT_EXPOSED")
         #expect(try await owner.hosts(in: "/").hosts.isEmpty)
-        #expect(try await cluster.metric("blocktree_exposed_calls_total", of: 0, ["status": "OK"]) == 3)
+        #expect(try await cluster.metric("blocktree_exposed_calls_total", of: 0, ["status": "OK"]) == 4)
         #expect(try await cluster.metric("blocktree_exposed_calls_in_progress", of: 0) == 0)
       }
     }

@@ -26,7 +26,7 @@ struct DeviceAccessTests {
       let note = try await withClient(login) { try await $0.readAll("\(folder)/note") }
       #expect(note.bytes == [1] && note.info.owner == person)
     }
-    try await devices.remove(named: "web", of: person)
+    _ = try await withClient(laptop) { try await Devices($0).remove(named: "web", of: person) }
     #expect(try await devices.list(of: person).map(\.name) == ["laptop"])
     _ = try await withClient(laptop) { try await $0.stat(folders[0]) }
     try await owner.removeCredential(person)

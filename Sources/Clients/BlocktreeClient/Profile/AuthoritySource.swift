@@ -27,13 +27,16 @@ package enum AuthoritySource: Hashable, Sendable {
         throw ProfileError(path, .untrusted("it has expired; the root principal's key renews it (--root-key FILE)"))
       }
     case .rootKey(let path):
-      let keys: PrincipalKeys
-      do { keys = try KeyFile.load(from: path) } catch .notFound {
-        throw ProfileError(path, .untrusted("the file does not exist"))
-      } catch { throw ProfileError(path, keyFile: error) }
-      do { return try CertificateAuthority(rootKey: keys.signing, root: root) } catch {
+      let key: SigningKey = try Self.readRootKey(path)
+      do { return try CertificateAuthority(rootKey: key, root: root) } catch {
         throw ProfileError(path, .untrusted("it is not the key of this domain's root principal"))
       }
     }
+  }
+
+  static func readRootKey(_ path: String) throws(ProfileError) -> SigningKey {
+    do { return try KeyFile.load(from: path).signing } catch .notFound {
+      throw ProfileError(path, .untrusted("the file does not exist"))
+    } catch { throw ProfileError(path, keyFile: error) }
   }
 }

@@ -191,7 +191,7 @@ extension BlocktreeError {
   /// credential that would be replaced.
   ///
   /// - Parameter serial: the refused serial.
-  fileprivate func retrySerial(after serial: UInt64) -> UInt64? {
+  func retrySerial(after serial: UInt64) -> UInt64? {
     guard self.reason?.rawValue == "BAD_SIGNATURE", ["REMOVED", "OLD_SERIAL"].contains(self.metadata["detail"]),
       let refused = self.metadata["serial"].flatMap({ UInt64($0) }), refused >= serial,
       refused <= Self.refusedSerialMax

@@ -2,6 +2,8 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import SwiftProtobuf
+internal import Transport
 package import Trust
 
 /// Adds, lists and removes the devices and logins of people.
@@ -41,7 +43,7 @@ package struct Devices: Sendable {
     return claim
   }
 
-  /// Adds a login, and creates its profile in a new directory. It is valid as long as this profile's authority.
+  /// Adds a login, and creates its profile in a new directory. It ends with its person at the latest.
   ///
   /// - Returns: the path of the login's credential.
   @discardableResult
@@ -70,11 +72,26 @@ package struct Devices: Sendable {
   @discardableResult
   package func remove(named name: String, of person: String) async throws -> String {
     let path: String = try self.path(named: name, of: person)
-    guard try await self.credential(at: path)?.credential.device != nil else {
-      throw BlocktreeError(code: .notFound, message: "\(person) has no device '\(name)'; see 'btrpc user list'")
+    do {
+      guard try await self.credential(at: path)?.credential.device != nil else {
+        throw BlocktreeError(code: .notFound, message: "\(person) has no device '\(name)'; see 'btrpc user list'")
+      }
+    } catch let error as BlocktreeError where error.code == .permissionDenied {
+      // People can remove their own devices even from a directory that is closed to them.
+      guard try self.client.treePath(person) == self.client.profile.person else { throw error }
     }
     try await self.client.removeCredential(path)
     return path
+  }
+
+  /// Stores the caller's renewed certificate in the tree, so that the caller's devices last as long.
+  package func announceRenewal() async throws {
+    guard let person = self.client.profile.caller?.credential, person.isPerson else { return }
+    _ = try await self.client.core.performRouted(
+      person.path.description, levels: 2, timeout: self.client.timeout, isMutation: true
+    ) { attempt in
+      try await attempt.call { try await $0.filesystem.addCredential(.with { $0.renewsCaller = true }, options: $1) }
+    }
   }
 
   /// The devices and logins of a person, sorted by name.

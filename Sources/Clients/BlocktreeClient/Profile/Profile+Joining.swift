@@ -108,7 +108,7 @@ extension Profile {
 
   /// Merges two lists of processes without duplicates. Known addresses come first: they may be the only ones that this
   /// machine can reach.
-  private static func mergedProcesses(_ known: [Process], _ news: [Process]) -> [Process] {
+  static func mergedProcesses(_ known: [Process], _ news: [Process]) -> [Process] {
     var processes = known
     for process in news {
       if let index = processes.firstIndex(where: process.hasSamePath) {
@@ -126,8 +126,12 @@ extension Profile {
   ///
   /// Call this only if the request was refused. If the answer was lost, the credential may exist, and needs these keys.
   package static func discardRefusedKeys(at directory: String, succeeding former: String? = nil) throws {
-    var files = [FileName.key]
-    if former != nil { files += [FileName.credential] + self.inheritedFiles }
-    try PrivateFiles.removeDirectory(directory, holding: files)
+    if former != nil { return try self.discardRefusedProfile(at: directory) }
+    try PrivateFiles.removeDirectory(directory, holding: [FileName.key])
+  }
+
+  /// Removes a complete new profile whose credential the domain has refused.
+  static func discardRefusedProfile(at directory: String) throws {
+    try PrivateFiles.removeDirectory(directory, holding: [FileName.key, FileName.credential] + self.inheritedFiles)
   }
 }

@@ -83,6 +83,8 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
 	// DELEGATED.
+	//
+	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
 	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
 	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
@@ -777,6 +779,8 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
 	// DELEGATED.
+	//
+	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
 	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
 	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed

@@ -33,12 +33,16 @@ package struct RootClusterRecovery: Sendable {
 
   /// A copy of the root directory's record, with its key sealed to these principals' new keys instead of the old ones.
   ///
+  /// - Parameter authority: the key id of the owner's new authority, if any. It succeeds a sole authority.
   /// - Throws: `noKey` when the root principal cannot open the key.
-  package func addingReadcaps(_ files: [CredentialFile], to directory: InodeRecord) throws -> InodeRecord {
+  package func addingReadcaps(_ files: [CredentialFile], to directory: InodeRecord, authority: Digest32?) throws
+    -> InodeRecord
+  {
     guard let key = Filesystem.openReadcap(of: directory, identity: self.process, agreementKey: self.root.agreement),
       key.epoch == directory.content.part.keyEpoch
     else { throw FilesystemError.noKey(directory.fileID) }
     var attributes = directory.attributes.part
+    if let authority, attributes.soleAuthority != nil { attributes.soleAuthority = authority }
     let paths = files.map(\.claims.domainPath.path)
     attributes.readcaps.removeAll { paths.contains($0.principal) }
     attributes.readcaps += try files.map { file in

@@ -10,6 +10,8 @@ package struct CredentialFiles: Sendable {
   let core: Filesystem
   let keys: KeyRotation
 
+  package var own: OwnCredentials { OwnCredentials(keys: self.keys) }
+
   /// Adds a credential file to the tree, or replaces an older one. An authority for the path must have signed it, and
   /// the caller must be allowed to write its directory. A process with the filesystem service gets the directory's key.
   ///
@@ -21,11 +23,12 @@ package struct CredentialFiles: Sendable {
   ///   - refusesFormerPath: whether to refuse a new person the path of a removed one, whose files and permissions the
   ///     new person would inherit.
   ///   - mustBeNew: whether to throw `alreadyExists` instead of replacing a credential file.
+  ///   - becomesOwner: whether the root key has ordered this, so that no permission is needed; see `OwnerRecovery`.
   /// - Throws: `badCredential` when the credential does not verify; `credentialNotNewer`; `sector`
   ///   (`credentialOutdated`) when it is older than one that was removed from the path; `formerPrincipal`; `notFound`
   ///   when the directory does not exist.
   package func addCredential(
-    _ bytes: [UInt8], _ request: OperationContext, refusesFormerPath: Bool, mustBeNew: Bool
+    _ bytes: [UInt8], _ request: OperationContext, refusesFormerPath: Bool, mustBeNew: Bool, becomesOwner: Bool = false
   ) async throws(FilesystemError) -> JoinData {
     _ = try request.writingPrincipal()
     let member = try await self.core.requireMember()
@@ -51,7 +54,8 @@ package struct CredentialFiles: Sendable {
     let joinData = try await self.core.directoryMoveQueue.runExclusively { () async throws(FilesystemError) in
       try await self.core.retryingPathLookup { () throws(FilesystemError) -> JoinData? in
         try await self.storeCredential(
-          file, verified, in: directory, request, refusesFormerPath: refusesFormerPath, mustBeNew: mustBeNew)
+          file, verified, in: directory, request, refusesFormerPath: refusesFormerPath, mustBeNew: mustBeNew,
+          becomesOwner: becomesOwner)
       }
     }
     if verified.services.contains(.sector) { await InheritedTrashRules(filesystem: self.core).update(directory) }
@@ -63,7 +67,7 @@ package struct CredentialFiles: Sendable {
   /// Stores a verified credential file; nil when the directory was removed meanwhile.
   private func storeCredential(
     _ file: CredentialFile, _ verified: VerifiedCredentialFile, in directory: TreePath, _ request: OperationContext,
-    refusesFormerPath: Bool, mustBeNew: Bool
+    refusesFormerPath: Bool, mustBeNew: Bool, becomesOwner: Bool
   ) async throws(FilesystemError) -> JoinData? {
     let path = verified.credential.path
     let member = try await self.core.requireMember()
@@ -72,8 +76,15 @@ package struct CredentialFiles: Sendable {
       throw FilesystemError(error, sectorSize: member.sectorSize)
     }
     // The caller must be able to reach the directory. This process need not: directories can be closed to it.
-    let (parent, name, place) = try await self.core.resolveParentAndName(
-      path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
+    let walker: CallerIdentity = becomesOwner ? .principal(self.core.identity.path) : request.caller
+    let place: ResolvedPath = try await self.core.resolvedPath(
+      of: path, for: walker, follow: false, entersLastEvenIfDelegated: true, needsMember: true, rotating: .ofDirectories
+    )
+    guard becomesOwner || place.access.isOpen || place.found != nil else { throw .permissionDenied }
+    try Filesystem.requireOutsideTrash(place.path)
+    guard let parent = place.parentWithinHome, let name = place.nameWithinHome else {
+      throw self.core.home.path.isRoot ? .alreadyExists : self.core.parentRedirection(upTo: nil)
+    }
     // The credential is valid only at its own path, so symbolic links are not allowed.
     guard place.path == path else { throw .notDirectory }
     let volume = try await self.core.volumes.volume(of: parent.fileID)
@@ -88,11 +99,18 @@ package struct CredentialFiles: Sendable {
     let change = DirectoryChangeRequest(operation: request.identifiedOperation, estimatedByteCount: volume.sectorSize) {
       [readcap] edit throws(FilesystemError) in
       edit.caller = request.caller
-      // The authority's signature proves who the principal is. The caller still needs permission to add the file now,
-      // because old credentials that were removed are known to many principals.
-      try edit.requirePermission([.write, .execute], in: parent, place.access)
-      try await place.access.requireManagerIfShared(
-        of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
+      if !becomesOwner {
+        // The authority's signature proves who the principal is. The caller still needs permission to add the file now,
+        // because old credentials that were removed are known to many principals.
+        try edit.requirePermission([.write, .execute], in: parent, place.access)
+        try await place.access.requireManagerIfShared(
+          of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
+        var signers: [[Digest32]] = [verified.credential.authorityKeyIDs]
+        if let chain = file.claimsSigner {
+          signers.append((try? member.verifier.verifyAuthorityAsOfIssue(chain))?.keyIDs ?? [])
+        }
+        try await SoleAuthority.require(for: signers, in: parent.fileID, &edit)
+      }
       let present = try await edit.entry(name, in: parent)
       guard present == nil || !mustBeNew else { throw .alreadyExists }
       try await DeviceCredentials(keys: self.keys).requireAddable(verified, over: present, in: parent, &edit)
@@ -127,13 +145,14 @@ package struct CredentialFiles: Sendable {
         // Do not replace compromised keys here: that would wait for the queues of other directories, and could
         // deadlock.
         let again = try await self.core.resolvedPath(
-          of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
+          of: path, for: walker, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
         guard again.directories == place.directories else { throw .keyOutdated(parent.fileID) }
         try await Self.createCredential(
           name: name, fileID: fileID, in: parent, bytes: file.bytes, owner: owner, contentID: contentID,
           sectorSize: volume.sectorSize, &edit)
       }
       if let readcap { try await ReadcapChanges.add(readcap, to: parent.fileID, &edit) }
+      if becomesOwner { try await OwnerRecovery.giveRootDirectory(to: verified, &edit) }
       return about
     }
     let old = try await self.keys.credentialFile(at: place)

@@ -219,8 +219,15 @@ extension FilesystemServiceHandler {
     asked.minimumAgeForTrash = request.minimumAgeSeconds
     asked.prefersTrash = request.prefersTrash && !request.toTrash
     asked.deletesVersions = request.withVersions
-    let item = try await self.parts.removals.remove(
-      FileReference(request), expecting: kind, keeping: keeping, keysOnly: request.keysOnly, asked)
+    let file: FileReference = try FileReference(request)
+    var item: TrashItem?
+    do throws(FilesystemError) {
+      item = try await self.parts.removals.remove(
+        file, expecting: kind, keeping: keeping, keysOnly: request.keysOnly, asked)
+    } catch {
+      guard error == .permissionDenied, kind == .file || kind == .any, !request.keysOnly else { throw error }
+      try await self.parts.credentials.own.removeDevice(file.path, asked)
+    }
     return .with {
       if let item { $0.trash = item.message }
       $0.keysOnly = request.keysOnly

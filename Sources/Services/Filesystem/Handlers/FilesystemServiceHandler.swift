@@ -83,6 +83,14 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func addCredential(
     request: Blocktree_V1_AddCredentialRequest, context: ServerContext
   ) async throws -> Blocktree_V1_AddCredentialResponse {
+    if !request.rootSignature.isEmpty { return try await self.recoverOwner(request, context) }
+    if request.renewsCaller {
+      try await self.performMultiCommitCall(context) { _ async throws(FilesystemError) in
+        guard let person = context.caller.credential else { throw .permissionDenied }
+        try await self.parts.credentials.own.storeRenewal(person)
+      }
+      return Blocktree_V1_AddCredentialResponse()
+    }
     let admission = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
       try await self.parts.credentials.addCredential(
         Array(request.credential), OperationContext(caller, request),
@@ -101,12 +109,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
             $0.fileID = cluster.fileID.message
           }
         }
-        join.startFrom = self.bootstrapInfo.startFrom().map { process in
-          .with {
-            $0.path = process.path.description
-            $0.addresses = process.addresses
-          }
-        }
+        self.addStartingProcesses(to: &join)
         if let readcap = admission.readcap {
           join.readcaps = [
             .with {
@@ -116,6 +119,31 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
             }
           ]
         }
+      }
+    }
+  }
+
+  private func recoverOwner(
+    _ request: Blocktree_V1_AddCredentialRequest, _ context: ServerContext
+  ) async throws -> Blocktree_V1_AddCredentialResponse {
+    let recovery: OwnerRecovery = OwnerRecovery(credentials: self.parts.credentials)
+    var response: Blocktree_V1_AddCredentialResponse = .init()
+    try await self.performMultiCommitCall(context) { _ async throws(FilesystemError) in
+      if request.credential.isEmpty {
+        response.rootOwner = try await recovery.owner(signature: Array(request.rootSignature)).description
+      } else {
+        try await recovery.recover(Array(request.credential), signature: Array(request.rootSignature))
+      }
+    }
+    self.addStartingProcesses(to: &response.joinPackage)
+    return response
+  }
+
+  private func addStartingProcesses(to join: inout Blocktree_V1_JoinPackage) {
+    join.startFrom = self.bootstrapInfo.startFrom().map { process in
+      .with {
+        $0.path = process.path.description
+        $0.addresses = process.addresses
       }
     }
   }

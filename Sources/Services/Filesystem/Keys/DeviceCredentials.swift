@@ -29,7 +29,7 @@ struct DeviceCredentials: Sendable {
     let verifier: ChainVerifier = try await self.core.requireMember().verifier
     guard let name = device.person.last, let entry = try await edit.entry(name, in: directory),
       let file = Self.credential(in: try await edit.requireUnchanged(entry.fileID)),
-      let person = try? file.verifyAsOfIssue(with: verifier).credential, person.kind == .user, person.device == nil,
+      let person = try? file.verifyAsOfIssue(with: verifier).credential, person.isPerson,
       self.isValid(device, for: file)
     else { throw .deviceRefused(.noPerson) }
     if present == nil, try await self.devices(of: device.person, in: directory).count >= DeviceClaim.countMax {
@@ -93,32 +93,41 @@ struct DeviceCredentials: Sendable {
     guard let again = try await self.keys.resolvedCredentialPath(person) else { return false }
     let present: CredentialFile? = try await self.keys.credentialFile(at: again)
     guard let orphan = devices.first(where: { !self.isValid($0.claim, for: present) }) else { return false }
-    let removal = DirectoryChangeRequest(operation: nil, estimatedByteCount: 2 * self.core.sectors.sectorSize) {
+    try await self.remove(orphan.file, from: directory, OperationContext(caller: .principal(self.core.identity.path)))
+    return true
+  }
+
+  /// Removes a device's file, and replaces the keys that it held. Checks no permission.
+  func remove(_ file: CredentialFile, from directory: InodeState, _ request: OperationContext)
+    async throws(FilesystemError)
+  {
+    let path: TreePath = file.claims.domainPath.path
+    let removal = DirectoryChangeRequest(
+      operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize
+    ) {
       edit throws(FilesystemError) in
-      edit.caller = .principal(self.core.identity.path)
-      guard let entry = try await edit.entry(orphan.name, in: directory),
-        Self.credential(in: try await edit.originalRecord(entry.fileID)) == orphan.file
+      edit.caller = request.caller
+      guard let name = path.last, let entry = try await edit.entry(name, in: directory),
+        Self.credential(in: try await edit.originalRecord(entry.fileID)) == file
       else { throw .keyOutdated(directory.fileID) }
       try await EntryRemoval.deleteEntries([entry], from: directory, &edit)
       return nil
     }
-    // A failure must not cancel the task for the orphan's keys: a concurrent removal may share that task, and succeed.
+    // A failure must not cancel the task for the device's keys: a concurrent removal may share that task, and succeed.
     var failure: FilesystemError?
     try await self.keys.removeOrReplaceCredentialAndRekey(
-      orphan.claim.path, orphan.file, in: directory, isReplaced: false
+      path, file, in: directory, isReplaced: false
     ) { () throws(FilesystemError) in
       do throws(FilesystemError) { _ = try await self.core.commitDirectoryChange(directory, removal) } catch {
         failure = error
       }
     }
     if let failure { throw failure }
-    return true
   }
 
   // MARK: Reading
 
   private struct StoredDevice: Sendable {
-    let name: PathComponent
     let file: CredentialFile
     let claim: DeviceClaim
   }
@@ -132,7 +141,7 @@ struct DeviceCredentials: Sendable {
     for entry in entries ?? [] {
       guard let file = Self.credential(in: try await self.core.newestRecord(entry.fileID)), let claim = file.device
       else { continue }
-      devices.append(StoredDevice(name: entry.name, file: file, claim: claim))
+      devices.append(StoredDevice(file: file, claim: claim))
     }
     return devices
   }

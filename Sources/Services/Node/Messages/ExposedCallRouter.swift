@@ -73,6 +73,6 @@ final class ExposedCallRouter: ProxyRouter {
       throw MessageError.permissionDenied
     }
     return try self.servers.route(
-      to: service, for: credential.actingPath, mayUseReserve: self.permissions.mayUseReserve(credential))
+      to: service, for: credential, mayUseReserve: self.permissions.mayUseReserve(credential))
   }
 }

@@ -95,7 +95,7 @@ extension ClusterRestoration {
       )
       try FormerCredentialListFile(path: directory.formerCredentials(generation: generation)).write(former)
       try Self.install(temporary, at: place) {
-        try self.writeNodeFiles(made, backup, root, in: directory, at: now)
+        try self.writeNodeFiles(made, backup, root, in: directory)
       }
       return Result(
         backup: backup, principals: principals, hasFormerCredentialList: false, process: made.identity.credential.path,
@@ -124,7 +124,7 @@ extension ClusterRestoration {
     let path: TreePath
     let keys: PrincipalKeys
     let chain: CertificateChain
-    let authority: Profile.Authority?
+    var authority: Profile.Authority?
     let hasFormerKeys: Bool
   }
 
@@ -181,7 +181,12 @@ extension ClusterRestoration {
           owner = Owner(path: entry.path, keys: keys, chain: file.chain, authority: nil, hasFormerKeys: false)
         }
       }
-      records.append(try revival.addingReadcaps(admitted, to: top))
+      var newAuthority: Digest32?
+      if owner?.authority == nil {
+        owner?.authority = try Self.makeAuthority(by: root, at: now)
+        newAuthority = owner?.authority?.keys.signing.verifyingKey.keyID
+      }
+      records.append(try revival.addingReadcaps(admitted, to: top, authority: newAuthority))
       try await UnservedStore.replaceRecords(
         records, in: store, acceptedBy: .init(credential: identity.credential, key: keys.signing), term: term,
         time: WallClock.nanoseconds())
@@ -256,8 +261,7 @@ extension ClusterRestoration {
 
   /// Writes everything except for the store. The credential comes last, because it makes the directory a complete node.
   private func writeNodeFiles(
-    _ made: ReissuedCredentials, _ backup: BackupSummary, _ root: CertificateAuthority, in directory: NodeDirectory,
-    at now: Date
+    _ made: ReissuedCredentials, _ backup: BackupSummary, _ root: CertificateAuthority, in directory: NodeDirectory
   ) throws {
     if !OwnerOnlyFiles.exists(directory.key) { try directory.create(made.identity.keys, at: directory.key) }
     try OwnerOnlyFiles.write(Array(root.root.pemRepresentation.utf8), to: directory.rootCertificate)
@@ -270,9 +274,8 @@ extension ClusterRestoration {
     }
     try storedState.write(to: directory.stateFile)
     if let owner = made.owner {
-      let authority = try owner.authority ?? Self.makeAuthority(by: root, at: now)
       try Profile.create(
-        at: directory.profile, root: root.root, credential: owner.chain, keys: owner.keys, authority: authority,
+        at: directory.profile, root: root.root, credential: owner.chain, keys: owner.keys, authority: owner.authority,
         path: owner.path,
         processes: [.init(path: made.identity.credential.path.description, addresses: made.addresses.forLocalProfile)])
     }

@@ -236,7 +236,9 @@ extension Node {
         // Refuse a principal whose credential file should be stored here but is missing. If another cluster stores the
         // file, it is asked with the first call.
         admits: { [sectors = parts.sectors, credentials = parts.sectors.credentials] in
-          $0.keyID == own.keyID || credentials.confirms($0) || !sectors.roles.isAuthoritativeForCredential($0.path)
+          credentials.noteCertificate($0)
+          return $0.keyID == own.keyID || credentials.confirms($0)
+            || !sectors.roles.isAuthoritativeForCredential($0.path)
         }), context)
   }
 

@@ -54,6 +54,7 @@ extension SectorError {
     case "FILE_OPEN":
       return .inUse((details["files"] ?? "").split(separator: ",").compactMap { FileID(text: String($0)) })
     case "SHARING_REFUSED": return SharingRefusal(metadata: details).map { .sharingRefused($0) }
+    case "LAST_OWNER": return .lastOwner
     case "LAST_PROCESS": return .lastProcess
     case "PROCESS_NEEDED": return path("process").map { .processNeeded($0) }
     case "DELEGATED": return path("directory").map { .delegated($0) }

@@ -26,8 +26,8 @@ package final class ExposedServers: Sendable {
 
     fileprivate var takesCalls: Bool { !self.isPaused.load(ordering: .relaxed) && self.connection.isUsable }
 
-    fileprivate func allows(_ caller: TreePath) -> Bool {
-      self.allowed.isEmpty || self.allowed.contains { $0.isSameOrAncestor(of: caller) }
+    fileprivate func allows(_ caller: VerifiedCredential) -> Bool {
+      self.allowed.isEmpty || self.allowed.contains { $0.isSameOrAncestor(of: caller.actingPath) || $0 == caller.path }
     }
   }
 
@@ -73,15 +73,17 @@ package final class ExposedServers: Sendable {
   /// Reserves a call at the least busy server that allows the caller.
   ///
   /// - Throws: `MessageError` or `ProxyError`.
-  package func route(to service: Service, for caller: TreePath, mayUseReserve: Bool) throws -> ProxyRoute {
+  package func route(to service: Service, for caller: VerifiedCredential, mayUseReserve: Bool) throws -> ProxyRoute {
     let all = self.state.withLock { $0.servers[service] } ?? []
     var candidates = all.filter { $0.takesCalls && $0.allows(caller) }
     if candidates.count > 1 {
       candidates = candidates.shuffled().map { ($0, $0.calls.used) }.sorted { $0.1 < $1.1 }.map(\.0)
     }
     for server in candidates {
-      guard let reservation = server.calls.reserve(for: caller, mayUseReserve: mayUseReserve) else { continue }
-      return ProxyRoute(server.connection, caller: caller, reservation: reservation)
+      guard let reservation = server.calls.reserve(for: caller.actingPath, mayUseReserve: mayUseReserve) else {
+        continue
+      }
+      return ProxyRoute(server.connection, caller: caller.actingPath, reservation: reservation)
     }
     guard candidates.isEmpty else { throw MessageError.limitReached("calls", limit: ProxyLimits.callsPerProgramMax) }
     guard all.isEmpty || all.contains(where: { $0.allows(caller) }) else { throw MessageError.permissionDenied }

@@ -139,6 +139,8 @@ extension SectorCluster {
     }
     let grounds = try await self.requireRemainingSectorHost(after: commit, removing: accepted.removedCredentials, view)
     accepted.requiredVersions.merge(grounds) { first, _ in first }
+    let ownerRule: RootOwnerRule = RootOwnerRule(cluster: self, commit: commit, view: view)
+    accepted.requiredVersions.merge(try await ownerRule.check(removing: accepted.removedCredentials)) { old, _ in old }
     // Do this last, so that no process leaves for a commit that is refused. If an inode changes while the processes are
     // leaving, the commit gets a conflict when it enters the log.
     let replaced = commit.records.filter { self.members.endsMembership($0) }.map(\.fileID)

@@ -59,6 +59,8 @@ package enum SectorError: Error, Hashable, Sendable {
   case inUse([FileID])
   /// The domain would have no process left that stores it.
   case lastProcess
+  /// No person would own the root directory.
+  case lastOwner
   /// The process is a member that the cluster needs now: without it, no majority is available.
   case processNeeded(TreePath)
   /// The directory has a cluster of its own, which would have no process left that stores its data.

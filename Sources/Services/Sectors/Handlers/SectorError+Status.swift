@@ -102,6 +102,11 @@ extension SectorError: StatusConvertible {
       .init(
         .failedPrecondition, "The file cannot be removed, as a client has it open.", reason: "FILE_OPEN",
         ["files": files.map(\.description).joined(separator: ",")])
+    case .lastOwner:
+      .init(
+        .failedPrecondition,
+        "A valid person must own /; give it to another one with 'btrpc chown', or use 'btrpc profile recover' "
+          + "for a lost machine.", reason: "LAST_OWNER")
     case .lastProcess:
       .init(
         .failedPrecondition, "The domain would be left without a process that stores it.", reason: "LAST_PROCESS")

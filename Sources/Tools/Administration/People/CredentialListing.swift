@@ -75,13 +75,19 @@ package struct CredentialListing {
     return Self.markingOrphans(rows)
   }
 
-  /// Marks devices whose person was removed or has new keys. A restore can leave their files behind.
+  /// Marks devices whose person has expired, was removed or has new keys. A restore can leave their files behind.
   private static func markingOrphans(_ rows: [Row]) -> [Row] {
-    var people: [TreePath: CredentialClaims] = [:]
-    for file in rows.compactMap(\.file) { people[file.credential.path] = file.claims }
+    var people: [TreePath: VerifiedCredentialFile] = [:]
+    for file in rows.compactMap(\.file) { people[file.credential.path] = file }
     return rows.map { row in
       guard let device = row.file?.credential.device else { return row }
-      if let person = people[device.person], device.belongs(to: person, formerSerial: nil) { return row }
+      if let person = people[device.person], device.belongs(to: person.claims, formerSerial: nil) {
+        var bounded: Row = row
+        let end: Timestamp = Timestamp(clampingSeconds: person.credential.notAfter.timeIntervalSince1970)
+        if let own = row.end, end < own { (bounded.end, bounded.expires) = (end, end.description) }
+        if person.credential.notAfter < .now { bounded.problem = "its person has expired" }
+        return bounded
+      }
       var orphan: Row = row
       orphan.problem = "its person was removed or has new keys"
       return orphan

@@ -9,7 +9,10 @@ internal import Trust
 struct ProfileCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "profile", abstract: "Show the profile, or make one.",
-    subcommands: [ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, SetProfileDNSName.self])
+    subcommands: [
+      ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, ProfileRecover.self,
+      SetProfileDNSName.self,
+    ])
 }
 
 /// `btrpc profile show`
@@ -125,7 +128,8 @@ struct ProfileRenew: AsyncParsableCommand {
     discussion: """
       A profile with an authority renews its own credential, and does so automatically when it is used. Other profiles \
       need a profile with an authority for their path, or the root principal's key. That key also renews the authority \
-      in the profile. No process needs to run.
+      in the profile. No process needs to run. A person's devices last as long, once the domain has seen the new \
+      certificate.
 
       EXAMPLES:
         btrpc profile renew --root-key /media/safe/root-key.pem
@@ -165,6 +169,7 @@ struct ProfileRenew: AsyncParsableCommand {
       self.rootKey.map { AuthoritySource.rootKey($0) } ?? self.authorityProfile.map { AuthoritySource.profile($0) }
     let (directory, lifetime) = (self.options.profileDirectory, self.days.map { Duration.seconds($0 * 86_400) })
     let renewal = try await LocalFile.onThread { try Profile.renew(directory, with: source, lifetime: lifetime) }
+    await self.announce()
     if self.options.json {
       return try JSONOutput.print(
         Renewed(
@@ -174,6 +179,22 @@ struct ProfileRenew: AsyncParsableCommand {
     let authority = renewal.authorityExpires.map { "; its authority ends on \("\($0)".prefix(10))" } ?? ""
     try CommandOutput.printLine(
       Terminal.escaped("renewed \(renewal.path) until \("\(renewal.expires)".prefix(10))\(authority)"))
+  }
+
+  private func announce() async {
+    var options: GlobalOptions = self.options
+    options.timeout = min(options.timeout, 5)
+    do {
+      try await withClient(try options.loadProfile(), configuration: options.clientConfiguration) {
+        try await Devices($0).announceRenewal()
+      }
+    } catch let error as BlocktreeError where ["RETIRED_AUTHORITY", "EXPIRED"].contains(error.metadata["detail"]) {
+      CommandOutput.printNote(
+        "this renewal does not extend the person's devices, because an authority has ended; "
+          + "use 'btrpc user add --replace --request' with the owner's present profile")
+    } catch {
+      // The domain also learns of the renewal from the person's next connection.
+    }
   }
 }
 

@@ -13,7 +13,8 @@ struct UserRemove: ClientCommand {
     discussion: """
       Removes the user's credential, like 'btrpc rm'. The user's connections are closed, and new ones are refused. The \
       user's files and permissions stay with the path, and the next user with this path inherits them. All \
-      devices and logins of the user are removed, too. With --device, only that device is removed.
+      devices and logins of the user are removed, too. With --device, only that device is removed. People can \
+      remove their own devices. The owner of / cannot be removed.
 
       EXAMPLES:
         btrpc user remove /people/bob

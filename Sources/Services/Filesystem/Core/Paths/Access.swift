@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Trust
+internal import Foundation
 internal import Inodes
 internal import Sectors
 
@@ -61,6 +62,16 @@ extension Filesystem {
       }
     if isPermitted { return }
     guard try await self.ownsRootDirectory(request.caller) else { throw .permissionDenied }
+    if record.fileID == .rootDirectory, let owner = change.owner, owner != file.rules.owner {
+      try await self.requireValidPerson(owner)
+    }
+  }
+
+  /// Checks a new owner of the root directory. The sector service cannot do so for people of other clusters.
+  private func requireValidPerson(_ path: TreePath) async throws(FilesystemError) {
+    guard let file = await self.credential(of: path), file.isForPerson,
+      file.notAfter.timeIntervalSince1970 >= Double(self.now()) / 1e9
+    else { throw .sector(.lastOwner) }
   }
 
   /// Refuses a login the attributes of credentials and of the root directory, which control the domain.

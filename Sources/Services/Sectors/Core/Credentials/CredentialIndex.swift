@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import FoundationEssentials
 package import Inodes
 internal import SectorStore
 private import Synchronization
@@ -23,12 +24,14 @@ package final class CredentialIndex: Sendable {
     package let directory: FileID?
     package let credential: CredentialFile
     package let device: DeviceClaim?
+    let notAfter: Date
 
     package init(fileID: FileID, directory: FileID?, credential: CredentialFile) {
       self.fileID = fileID
       self.directory = directory
       self.credential = credential
       self.device = credential.device
+      self.notAfter = credential.notAfter
     }
 
     package var path: TreePath { self.credential.claims.domainPath.path }
@@ -66,6 +69,8 @@ package final class CredentialIndex: Sendable {
     var formerRevision: UInt64 = 0
     /// Increases with each change that may affect ``entry(_:)``.
     var revision: UInt64 = 0
+    /// Certificates that people with devices have shown, and that end later than their stored ones.
+    var renewals: [TreePath: VerifiedCredential] = [:]
 
     func entry(_ path: TreePath) -> Entry? {
       guard let entry = self.copies[path] ?? self.byPath[path], !self.former.contains(entry.credential.claims) else {
@@ -104,9 +109,15 @@ package final class CredentialIndex: Sendable {
   private let state = Mutex(State())
   /// The directory that the cluster serves. If it is delegated, its credential files are copies.
   private let home: FileID
+  private let now: @Sendable () -> Int64
 
-  /// - Parameter home: the directory that the cluster serves.
-  package init(home: FileID = .rootDirectory) { self.home = home }
+  /// - Parameters:
+  ///   - home: the directory that the cluster serves.
+  ///   - now: nanoseconds since 1970 UTC. The index of a store that is not served needs no clock.
+  package init(home: FileID = .rootDirectory, now: @escaping @Sendable () -> Int64 = { 0 }) {
+    self.home = home
+    self.now = now
+  }
 
   /// Increases with each change that may affect which credentials are valid, and for what.
   package var revision: UInt64 { self.state.withLock { $0.revision } }
@@ -166,10 +177,36 @@ package final class CredentialIndex: Sendable {
 
   func noteDamage(of file: FileID) { self.state.withLock { $0.damaged.append(file) } }
 
-  /// Whether the principal's credential file is in the tree with this key.
+  /// Whether the principal's credential file is in the tree with this key, and a device's person has not expired.
   package func confirms(_ credential: VerifiedCredential) -> Bool {
     guard let entry = self.entry(credential.path) else { return false }
     return entry.credential.claims.keyID == credential.keyID && credential.actsAs(entry.device)
+      && (entry.device == nil || !self.hasExpiredPerson(credential.path))
+  }
+
+  /// Whether a path has a device whose person's stored certificate has expired. It keeps its entry for a renewal.
+  package func hasExpiredPerson(_ path: TreePath) -> Bool {
+    let end: Date? = self.state.withLock { state in
+      state.entry(path)?.device.flatMap { state.entry($0.person)?.notAfter }
+    }
+    return end.map { $0.timeIntervalSince1970 < Double(self.now()) / 1e9 } ?? false
+  }
+
+  /// Keeps a caller's certificate for ``takeRenewals()`` if it extends the time of the caller's devices.
+  package func noteCertificate(_ credential: VerifiedCredential) {
+    guard credential.isPerson else { return }
+    self.state.withLock { state in
+      guard let entry = state.entry(credential.path), entry.credential.claims.keyID == credential.keyID,
+        entry.notAfter < credential.notAfter,
+        [state.byPath.values, state.copies.values].joined().contains(where: { $0.device?.person == credential.path })
+      else { return }
+      state.renewals[credential.path] = credential
+    }
+  }
+
+  /// Returns and forgets the noted certificates, sorted by path.
+  package func takeRenewals() -> [VerifiedCredential] {
+    self.state.withLock { exchange(&$0.renewals, with: [:]) }.values.sorted { $0.path < $1.path }
   }
 
   /// The directory of a process whose stored credential names this service; nil otherwise.

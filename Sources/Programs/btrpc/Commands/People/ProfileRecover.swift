@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+internal import Trees
+
+/// `btrpc profile recover`
+struct ProfileRecover: AsyncParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "recover",
+    abstract: "Make a new profile for the domain's owner with the root key, and lock the lost one out.",
+    discussion: """
+      The new profile owns /, and has its key and a new authority. The owner's former profile, devices and logins are \
+      locked out, and former authorities can add no credentials. Other people and processes keep working. The domain \
+      must be running. Without any profile of the domain, give --address.
+
+      EXAMPLES:
+        btrpc profile recover --root-key /media/safe/root-key.pem new-profile
+        btrpc profile recover --root-key root-key.pem --address nas:7777 ~/.config/blocktree
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  var rootKey: String
+
+  @Option(
+    help: ArgumentHelp(
+      "The path of the new owner; a person there is replaced (default: the present owner of /).", valueName: "path"),
+    transform: RemotePath.parse)
+  var owner: RemotePath?
+
+  @Argument(help: "A new directory for the profile.", completion: .directory)
+  var directory: String
+
+  func run() async throws {
+    let (key, present): (String, String) = (self.rootKey, self.options.profileDirectory)
+    let recovery = try await LocalFile.onThread { try OwnerProfileRecovery(rootKey: key, addressesFrom: present) }
+    var profile: Profile = recovery.profile
+    if !self.options.address.isEmpty { profile = try profile.starting(from: self.options.address) }
+    if let dns = self.options.dns { profile = try profile.finding(by: dns) }
+    guard !profile.startingPoints.isEmpty || profile.dns != nil else {
+      throw CommandFailure("\(present) is not a profile of this key's domain; check the key, or give --address")
+    }
+    let result: (owner: String, formerOwner: String)
+    do {
+      result = try await withClient(profile, configuration: self.options.clientConfiguration) {
+        try await recovery.run(as: self.owner?.text, into: self.directory, $0)
+      }
+    } catch let error as BlocktreeError {
+      CommandOutput.printNote(Self.advice(after: error))
+      throw error
+    }
+    try IssueOptions.report(result.owner, profile: self.directory, json: self.options.json)
+    CommandOutput.printNote(
+      result.owner == result.formerOwner
+        ? "the former profile, devices and logins of \(result.owner) are locked out"
+        : "\(result.formerOwner) no longer owns /, but is not locked out; for that, use 'btrpc user remove'")
+    CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc process list' and 'btrpc access /'")
+  }
+
+  private static func advice(after error: BlocktreeError) -> String {
+    if error.code == .permissionDenied { return "this needs the address of a member of /, with this release or later" }
+    return OwnerProfileRecovery.isRefusal(error)
+      ? "if the owner's path cannot be used, name a new one directly in / with --owner"
+      : "check the key and the address, and run the command again with a new directory"
+  }
+}

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import EmbeddedClusters
+import Node
+import TestSupport
+import Testing
+
+@Suite("The recovery of the owner", .timeLimit(.minutes(10)))
+struct OwnerRecoveryTests {
+  @Test("the root key and an address make a new owner, and lock out only the former one")
+  func recovery() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let (ann, lost) = (try await cluster.addUser("/ann"), try Profile(contentsOf: cluster.profileDirectory))
+      _ = try await withClient(lost) { try await $0.write([1], to: "/note") }
+      let directory = cluster.profileDirectory + "-new"
+      let recovery = try OwnerProfileRecovery(rootKey: cluster.directory(0).rootKey, addressesFrom: directory)
+      let address = try #require(cluster.knownAddress(of: 0))
+      try await withClient(recovery.profile.starting(from: [address])) { client in
+        await #expect(throws: BlocktreeError.self) { try await recovery.run(as: "/note", into: directory, client) }
+        _ = try await recovery.run(as: nil, into: directory, client)
+      }
+      await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }
+      #expect(try await withClient(ann) { try await $0.readAll("/note").bytes } == [1])
+      _ = try await withClient(Profile(contentsOf: directory)) {
+        try await $0.issueCredential(.user, at: "/bob", request: Profile.makeKeysAndRequest(at: directory + "-bob"))
+      }
+    }
+  }
+}
