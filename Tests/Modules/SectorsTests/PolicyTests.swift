@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Inodes
+import SectorStore
 import Sectors
 import TestClusters
 import TestDomains
@@ -68,6 +69,35 @@ struct PolicyTests {
     inode.attributes.rules.owner = bob.path
     inode.attributes.actingFor = ann.path
     try await test.apply(inode.commit(.attributes, by: node), by: node)
+  }
+
+  @Test("Only a filesystem service freezes an inode, or changes it and those below it", arguments: [false, true])
+  func frozen(isBelow: Bool) async throws {
+    let test = try await InProcessCluster()
+    let (ann, node) = (test.domain.ann, test.domain.node)
+    let directory = try await test.makeFile(mode: 0o777, type: .directory)
+    let rules = AccessRules(owner: ann.path, group: .root, mode: Mode(truncating: 0o666))
+    var inode = TestInode(try await test.number(for: ann), type: .file, rules: rules, in: directory.fileID)
+    var other = TestInode(try await test.number(for: ann), type: .file, rules: rules, in: directory.fileID)
+    try await test.apply(inode.commit(by: ann), by: ann)
+    var item = isBelow ? directory : inode
+    item.links.isFrozen = true
+    var attempt = item
+    let freezing = try item.commit(.links, by: node)
+    await expectRefused(.invalidRecord(item.fileID, .contradiction("frozen"))) {
+      try await test.apply(freezing, by: node)
+    }
+    try await test.group.formatLevels.raiseAsOnlyMember(to: .frozenItems)
+    await expectRefused(.permissionDenied) { try await test.apply(attempt.commit(.links, by: ann), by: ann) }
+    try await test.apply(freezing, by: node)
+    if !isBelow { (inode, other.links.isFrozen) = (item, true) }
+    var (written, changed) = (inode, inode)
+    item.links.isFrozen = false
+    for commit in [
+      try written.commit(writing: sector(1), by: ann), try changed.commit(.attributes, by: ann),
+      try item.commit(.links, by: ann), try other.commit(by: ann),
+    ] { await expectRefused(.permissionDenied) { try await test.apply(commit, by: ann) } }
+    try await test.apply(inode.commit(writing: sector(2), by: node), by: node)
   }
 
   @Test("Only a filesystem service changes names; principals create nameless inodes where they may write")

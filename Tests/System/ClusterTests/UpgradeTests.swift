@@ -192,6 +192,45 @@ struct UpgradeTests {
   }
 
   @Test(
+    "items of the former release stay restorable, and it preserves the rights of newer items",
+    .enabled("Releases before 1.1 have no shares") { try await !Self.needsReleaseBeforeLevel3.evaluate() })
+  func keptItems() async throws {
+    let former = try #require(ReleasePrograms.former)
+    let scratch = try Scratch()
+    try await DaemonCluster.with(1, release: former) { cluster in
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      let steps: [(ReleasePrograms, String)] = [
+        (
+          former,
+          """
+          btrpc cluster raise-format; btrpc trash keep / 1d; btrpc mkdir /team
+          for person in ann bob; do btrpc user add /$person --create-profile $person; done
+          for file in old older new; do echo $file | btrpc put - /team/$file; done
+          btrpc rm /team/old /team/older; btrpc share add /team /ann
+          """
+        ),
+        (.present, "btrpc --profile ann trash restore /team/old; btrpc rm /team/new"),
+        (former, "btrpc share add /team /bob; btrpc rekey --wait /team"),
+        (
+          .present,
+          """
+          btrpc --profile bob trash list /team >seen; grep -q older seen; test $(grep -c /team/new seen) = 0
+          btrpc cluster raise-format; btrpc rekey --wait /team
+          for file in older new; do
+            btrpc --profile ann trash restore /team/$file; test $(btrpc cat /team/$file) = $file
+          done
+          """
+        ),
+      ]
+      for (release, script) in steps {
+        try await Self.exchange(0, of: cluster, by: release)
+        let end = try await shell.run("set -e\n" + script)
+        try #require(end.status == 0, "\(end)")
+      }
+    }
+  }
+
+  @Test(
     "shares and devices wait for gateways and sites of the former release, which are refused afterwards",
     Self.needsReleaseBeforeLevel3)
   func sharing() async throws {

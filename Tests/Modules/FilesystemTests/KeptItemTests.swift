@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Inodes
+import SectorStore
+import Sectors
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+/// A person without keys who asks for the trash.
+private struct Keeper: Sendable {
+  let filesystem: Filesystem
+  var request: OperationContext
+
+  init(_ name: String, _ filesystem: Filesystem) {
+    self.filesystem = filesystem
+    self.request = OperationContext(caller: .principal(path(name)))
+    self.request.replacementTrashPolicy = .filesAndEmptyDirectories
+  }
+
+  func keepTrash(in directory: String) async throws {
+    var rule = AttributeChange()
+    rule.trash = try TrashRule(keptSeconds: 86_400)
+    _ = try await self.filesystem.setAttributes(path(directory), follow: true, rule, self.request)
+  }
+
+  func share(_ folder: String, _ person: String, mayWrite: Bool = true) async throws {
+    let member = Share.Member(path(person), mayWrite: mayWrite)
+    _ = try await self.filesystem.parts.shares.change(path(folder), .add([member]), self.request)
+  }
+
+  func mkdir(_ directory: String, mode: UInt32 = 0o700) async throws {
+    try await self.filesystem.makeDirectory(directory, mode: mode, as: self.request)
+  }
+
+  func save(_ file: String, _ contents: UInt8..., mode: UInt32 = 0o600) async throws {
+    for content in contents { try await self.filesystem.put(file, [content], mode: mode, as: self.request) }
+  }
+
+  func overwrite(_ file: String) async throws {
+    _ = try await self.filesystem.write([9], to: path(file), at: 0, self.request)
+  }
+
+  func move(_ from: String, _ to: String) async throws {
+    _ = try await self.filesystem.rename(path(from), to: path(to), noReplace: true, self.request)
+  }
+
+  func link(_ from: String, _ to: String) async throws {
+    _ = try await self.filesystem.makeLink(path(from), as: path(to), self.request)
+  }
+
+  /// Returns the path in the trash.
+  @discardableResult
+  func remove(_ file: String) async throws -> String {
+    let item = try await self.filesystem.remove(path(file), expecting: .any, keeping: .withContents, self.request)
+    return "\(try #require(path(file).parent))/\(try #require(item?.nameInDirectory.encodedName))"
+  }
+
+  func delete(_ file: String) async throws {
+    var request = self.request
+    request.deletesVersions = true
+    try await self.filesystem.remove(path(file), expecting: .any, keeping: .nothing, request)
+  }
+
+  func read(_ file: String) async throws -> [UInt8] { try await self.filesystem.get(file, as: self.request.caller) }
+
+  func trash(_ directory: String) async throws -> [String] {
+    try await self.filesystem.list(
+      path(directory), after: [], count: 100, withInfo: true, inTrash: true, for: self.request.caller
+    ).entries.map { "\(directory)/\($0.name)" }
+  }
+
+  func record(_ file: String) async throws -> InodeRecord {
+    try await self.filesystem.resolveExistingFile(path(file), for: self.request.caller, follow: false).known.record
+  }
+
+  func isFrozen(_ file: String) async throws -> Bool { try await self.record(file).links.part.isFrozen }
+
+  func expectClosed(_ item: String, sourceLocation: SourceLocation = #_sourceLocation) async {
+    await denied(sourceLocation: sourceLocation) { _ = try await self.record(item) }
+    await denied(sourceLocation: sourceLocation) { try await self.move(item, "/p/taken") }
+    await denied(sourceLocation: sourceLocation) { try await self.link(item, "/p/taken") }
+    await denied(sourceLocation: sourceLocation) { try await self.delete(item) }
+  }
+}
+
+private func denied(sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void) async {
+  await #expect(throws: FilesystemError.permissionDenied, sourceLocation: sourceLocation) { try await body() }
+}
+
+@Suite("Closed and frozen items in the trash")
+struct KeptItemTests {
+  /// All people may write `/p`.
+  private func with(
+    level: FormatLevel = .shares, _ body: (_ ann: Keeper, _ bob: Keeper, _ owner: Keeper) async throws -> Void
+  ) async throws {
+    try await InProcessDomain.withFilesystem { domain, filesystem in
+      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: level)
+      for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
+      let owner = Keeper("/owner", filesystem)
+      try await owner.mkdir("/p", mode: 0o777)
+      try await owner.keepTrash(in: "/p")
+      try await body(Keeper("/ann", filesystem), Keeper("/bob", filesystem), owner)
+    }
+  }
+
+  @Test("A later share opens no history, and its members cannot delete it", arguments: [0o700, 0o777] as [UInt32])
+  func laterShare(mode: UInt32) async throws {
+    try await self.with(level: .first) { ann, bob, _ in
+      try await ann.mkdir("/p/d", mode: mode)
+      try await ann.mkdir("/p/d/sub")
+      for file in ["/p/d/diary", "/p/d/sub/f", "/p/d/plan", "/p/d/plan"] { try await ann.save(file, 1) }
+      let (diary, sub) = (try await ann.remove("/p/d/diary"), try await ann.remove("/p/d/sub"))
+      try await ann.filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
+      try await ann.share("/p/d", "/bob")
+      #expect(try await bob.trash("/p/d") == [])
+      for item in try await ann.trash("/p/d") + ["\(sub)/f", "\(sub)/missing"] { await bob.expectClosed(item) }
+      let byID = FileReference(path(diary), .init(try await ann.record(diary).fileID))
+      await denied { _ = try await bob.filesystem.stat(byID, follow: false, for: bob.request.caller) }
+      try await bob.delete("/p/d/plan")
+      #expect(try await ann.trash("/p/d").count == 3)
+      try await ann.move(diary, "/p/d/diary")
+      #expect(try await bob.read("/p/d/diary") == [1])
+      #expect(try await ann.record("/p/d/diary").attributes.part.extendedAttributes == [])
+    }
+  }
+
+  @Test("Only people who were writers and still are can use an item")
+  func members() async throws {
+    try await self.with { ann, bob, _ in
+      let cy = Keeper("/cy", ann.filesystem)
+      try await ann.mkdir("/p/d")
+      try await ann.share("/p/d", "/bob")
+      try await ann.share("/p/d", "/cy", mayWrite: false)
+      try await ann.save("/p/d/f", 1)
+      let item = try await ann.remove("/p/d/f")
+      #expect(try await bob.read(item) == [1])
+      try await ann.share("/p/d", "/cy")
+      try await ann.share("/p/d", "/bob", mayWrite: false)
+      for person in [bob, cy] { await person.expectClosed(item) }
+    }
+  }
+
+  @Test("Closed items block neither a move into a share nor a removal, and survive both")
+  func neverBlock() async throws {
+    try await self.with { ann, bob, _ in
+      try await ann.mkdir("/p/team")
+      try await ann.share("/p/team", "/bob")
+      try await ann.mkdir("/p/d", mode: 0o777)
+      try await bob.save("/p/d/f", 1)
+      try await bob.remove("/p/d/f")
+      try await ann.move("/p/d", "/p/team/d")
+      #expect(try await ann.trash("/p/team/d") == [])
+      try await ann.delete("/p/team/d")
+      try await ann.delete(try #require(try await ann.trash("/p/team").first))
+      let directory = try #require(try await bob.trash("/p/team").first)
+      #expect(try await bob.read(try #require(try await bob.trash(directory).first)) == [1])
+    }
+  }
+
+  @Test("A private file in a removed open directory stays closed in a later share")
+  func belowDirectory() async throws {
+    try await self.with { ann, bob, _ in
+      for directory in ["/p/d", "/p/d/sub"] { try await ann.mkdir(directory, mode: 0o777) }
+      try await ann.save("/p/d/sub/private", 1)
+      try await ann.save("/p/d/sub/public", 2, mode: 0o644)
+      let sub = try await ann.remove("/p/d/sub")
+      try await ann.share("/p/d", "/bob")
+      #expect(try await bob.read("\(sub)/public") == [2])
+      await bob.expectClosed("\(sub)/private")
+      await denied { try await bob.move(sub, "/p/d/sub") }
+      try await ann.move(sub, "/p/d/sub")
+    }
+  }
+
+  @Test("Restoring one of several names needs the right to link", arguments: ["/p/own/d/log", "/p/own/d"])
+  func links(removed: String) async throws {
+    try await self.with(level: .frozenItems) { ann, _, owner in
+      for directory in ["/p/team", "/p/own", "/p/own/d"] { try await ann.mkdir(directory) }
+      try await ann.save("/p/team/log", 1)
+      try await ann.link("/p/team/log", "/p/own/d/log")
+      try await ann.move(try await ann.remove(removed), removed)
+      let item = try await ann.remove(removed)
+      let file = item + "/p/own/d/log".dropFirst(removed.count)
+      #expect(try await !ann.isFrozen("/p/team/log"))
+      try await owner.share("/p/team", "/bob")
+      let refusal = FilesystemError.shareRefused(.otherNames(file: "back"))
+      await #expect(throws: refusal) { try await ann.move(item, "/p/own/back") }
+      await #expect(throws: refusal) { try await ann.link(file, "/p/own/back") }
+      _ = try await owner.filesystem.parts.shares.change(path("/p/team"), .remove([path("/ann")]), owner.request)
+      await denied { _ = try await ann.read(file) }
+      await denied { try await ann.move(item, removed) }
+      try await ann.delete(file)
+    }
+  }
+
+  @Test("Items are frozen from level 4, also earlier ones, until they get a name again")
+  func frozen() async throws {
+    try await self.with { ann, _, _ in
+      try await ann.mkdir("/p/d")
+      for file in ["/p/early", "/p/d/f"] { try await ann.save(file, 1) }
+      let early = try await ann.remove("/p/early")
+      #expect(try await !ann.isFrozen(early))
+      try await ann.filesystem.member?.formatLevels.raiseAsOnlyMember(to: .frozenItems)
+      _ = try await ann.filesystem.trashKeeper.scan(elapsed: 0)
+      try await ann.save("/p/g", 1, 2)
+      let directory = try await ann.remove("/p/d")
+      let items = try await ann.trash("/p")
+      #expect(items.count == 3)
+      for item in items { #expect(try await ann.isFrozen(item)) }
+      for file in [early, "\(directory)/f"] { await denied { try await ann.overwrite(file) } }
+      try await ann.move(directory, "/p/d")
+      try await ann.link(early, "/p/early")
+      for file in ["/p/d", "/p/early", "/p/g"] { #expect(try await !ann.isFrozen(file)) }
+      try await ann.overwrite("/p/d/f")
+    }
+  }
+
+  @Test("Marks survive a drain", arguments: [FormatLevel.shares, .frozenItems])
+  func drain(parentLevel: FormatLevel) async throws {
+    try await DelegatedSite.with { site in
+      try await site.root.formatLevels.raiseAsOnlyMember(to: parentLevel)
+      try await site.site.formatLevels.raiseAsOnlyMember(to: .frozenItems)
+      try await site.rootFilesystem.add(site.domain.principal(.user, "/ann"))
+      let (owner, later) = (Keeper("/owner", site.siteFilesystem), Keeper("/owner", site.rootFilesystem))
+      try await owner.keepTrash(in: "/site")
+      try await owner.mkdir("/site/d")
+      var items: [String] = []
+      for file in ["/site/f", "/site/d/f"] {
+        try await owner.save(file, 1)
+        try await owner.move(try await owner.remove(file), file)
+        #expect(try await !owner.isFrozen(file))
+        items.append(try await owner.remove(file))
+      }
+      try await site.drain()
+      try await later.share("/site", "/ann")
+      for item in items {
+        #expect(try await later.isFrozen(item) == (parentLevel == .frozenItems))
+        await Keeper("/ann", site.rootFilesystem).expectClosed(item)
+      }
+    }
+  }
+}
