@@ -157,11 +157,17 @@ struct ShareConsentTests {
       await expectRefusal(bobs("f")) { try await ann.link("/p/d/e/f", "/p/team/f") }
       await expectRefusal(bobs("d/e/f")) { try await ann.move("/p/d", "/p/team/d") }
       try await ann.remove("/p/d/e/f")
-      await expectRefusal(bobs("d/e/f (in the trash)")) { try await ann.share("/p/d") }
       let item = try #require(try await bob.kept(in: "/p/d/e")[2])
       await expectRefusal(bobs("f")) { try await ann.move(item, "/p/team/f") }
       #expect(try await owner.share("/p/d").info.share?.members == [Share.Member(path("/ann"), mayWrite: true)])
-      #expect(try await ann.read(item) == 2)
+      #expect(try await ann.read(item) == nil)
+
+      // The trash stays closed, so it needs no consent.
+      try await ann.mkdir("/p/old")
+      try await bob.mkdir("/p/old/e")
+      for file in ["/p/old/f", "/p/old/e/f"] { try await bob.save(file, 4) }
+      for name in ["/p/old/f", "/p/old/e"] { try await bob.remove(name) }
+      try await ann.move("/p/old", "/p/team/old")
 
       try await ann.mkdir("/p/blind", mode: 0o333)
       try await bob.save("/p/blind/f", 3)

@@ -220,7 +220,8 @@ package struct Creations: Sendable {
       try await KeyReaders.requireNoMoreReaders(
         of: state.fileID, from: place.directories, to: newPlace.directories, place.access, isAccepted: acceptsReaders,
         &edit)
-      try await ShareConsent.requireLinkable(entry, from: place.directories, to: newPlace.directories, &edit)
+      let effect: CrossingEffect = try await ShareConsent.requireLinkable(
+        entry, from: place.directories, to: newPlace.directories, &edit)
       try await edit.addInodeLink(state.fileID, in: parent.fileID)
       edit.updateChangeTime(of: state.fileID, in: parent.fileID)
       entry.name = name
@@ -231,6 +232,7 @@ package struct Creations: Sendable {
       let isShared = try await KeyReaders.anyHasReadcaps(
         Filesystem.unsharedAncestors(place.directories, for: newPlace.directories), &edit)
       entry.isMarkedCompromised = isShared || place.isFoundKeyCompromised
+      try await effect.apply(to: &entry, &edit)
       try await edit.insertUnchecked(entry, in: parent)
       try await FileHistory(in: parent).store(in: entry, &edit)
       return state.fileID

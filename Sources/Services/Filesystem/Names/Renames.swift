@@ -59,6 +59,7 @@ package struct Renames: Sendable {
       if restoresVersion, version?.isCondemned == true { throw .notFound }
       guard sourceParent.fileID.generation == targetParent.fileID.generation else { throw .crossGeneration }
       guard target.found != nil || !exchanges else { throw .notFound }
+      try await KeptAccess(self.core, for: request.caller).requireRestorable(source, to: target)
       let rename = Rename(
         from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
         noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,

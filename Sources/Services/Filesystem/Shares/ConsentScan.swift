@@ -16,7 +16,11 @@ final class ConsentScan: Sendable {
     var directories: [DirectoryEntry] = []
     /// The files with several names.
     var linked: [(name: PathComponent, parents: [FileID])] = []
+    var hasForeign: Bool = false
+    /// The first file of another owner that a share would open.
     var firstForeign: (name: PathComponent, owner: TreePath)?
+    /// Another owner of a file with several names. The trash does not protect such a file.
+    var ownerOfLinked: TreePath?
     var firstCredential: PathComponent?
     var hasTrash: Bool = false
   }
@@ -29,6 +33,8 @@ final class ConsentScan: Sendable {
     let label: String?
     /// Inside an automatic share that dissolves, the files leave that share.
     var crossing: ShareCrossing
+    /// Whether the directory is at or below an item in the trash that a later share does not open.
+    var isProtected: Bool = false
   }
 
   private struct Mover: Sendable {
@@ -128,14 +134,14 @@ final class ConsentScan: Sendable {
       let attributes: AttributesPart = record.attributes.part
       conditions.append(.init(record.fileID, record.version))
       if let share = attributes.share, record.fileID != start.directory.fileID,
-        try !Self.enter(share, &visit, mover, &effect)
+        visit.isProtected ? true : try !Self.enter(share, &visit, mover, &effect)
       {
         effect.readers = nil
         continue
       }
       let crossing: ShareCrossing = visit.crossing
       let needsConsent: Bool = isRestricted && crossing.needsConsent(by: caller)
-      if needsConsent, attributes.rules.owner != caller {
+      if needsConsent, !visit.isProtected, attributes.rules.owner != caller {
         throw Self.noConsent(of: attributes.rules.owner, visit.label)
       }
       guard attributes.servedByGeneration == nil, !attributes.isCutOff else {
@@ -146,19 +152,20 @@ final class ConsentScan: Sendable {
       guard conditions.count + waiting.count + summary.directories.count <= Self.directoriesMax else {
         throw .shareRefused(.tooLarge)
       }
-      if crossing.to == nil, attributes.rules.owner != caller || summary.firstForeign != nil {
+      if crossing.to == nil, attributes.rules.owner != caller || summary.hasForeign {
         effect.automaticShare = Share(manager: caller, isAutomatic: true)
         if !isRestricted { return effect }
       }
-      // A key would open the private trash, which stays closed to members.
-      if crossing.from == nil, summary.hasTrash { effect.readers = nil }
+      // A key would open the trash, which stays closed to new members.
+      if crossing.from?.isAutomatic != true, summary.hasTrash { effect.readers = nil }
       let label: String? = visit.access.permitsEntering(attributes, with: .read, for: identity) ? visit.label : nil
       if isRestricted, let name = summary.firstCredential {
         throw .shareRefused(.unchecked(file: Self.label(name, in: label)))
       }
-      if needsConsent, let foreign = summary.firstForeign {
+      if needsConsent, !visit.isProtected, let foreign = summary.firstForeign {
         throw Self.noConsent(of: foreign.owner, Self.label(foreign.name, in: label))
       }
+      if needsConsent, let owner = summary.ownerOfLinked { throw Self.noConsent(of: owner, nil) }
       entered.insert(record.fileID)
       for file in summary.linked where isRestricted && !crossing.allowsOtherNames(by: caller) {
         for parent in file.parents { linkedFrom.updateValue(Self.label(file.name, in: label), forKey: parent) }
@@ -166,8 +173,11 @@ final class ConsentScan: Sendable {
       let inside: PathAccess = visit.access.entering(attributes, for: identity)
       for entry in summary.directories {
         let directory: InodeState = try await core.state(of: entry)
+        let isProtected: Bool = try await KeptNote.protects(entry, in: core) || visit.isProtected
         waiting.append(
-          Visit(directory: directory, access: inside, label: Self.label(entry.name, in: label), crossing: crossing))
+          Visit(
+            directory: directory, access: inside, label: isProtected ? nil : Self.label(entry.name, in: label),
+            crossing: crossing, isProtected: isProtected))
       }
     }
     if let outside = linkedFrom.first(where: { !entered.contains($0.key) }) {
@@ -197,8 +207,14 @@ final class ConsentScan: Sendable {
           guard let record = try await core.newestRecord(entry.fileID) else { continue }
           let owner: TreePath = record.attributes.part.rules.owner
           if entry.type == .credential, summary.firstCredential == nil { summary.firstCredential = entry.name }
-          if owner != caller, summary.firstForeign == nil { summary.firstForeign = (entry.name, owner) }
-          if record.links.part.count > 1 { summary.linked.append((entry.name, record.links.part.parents)) }
+          let isLinked: Bool = record.links.part.count > 1
+          if isLinked { summary.linked.append((entry.name, record.links.part.parents)) }
+          guard owner != caller else { continue }
+          summary.hasForeign = true
+          if isLinked, summary.ownerOfLinked == nil { summary.ownerOfLinked = owner }
+          if summary.firstForeign == nil, try await !KeptNote.protects(entry, in: core) {
+            summary.firstForeign = (entry.name, owner)
+          }
         }
       }
     }
