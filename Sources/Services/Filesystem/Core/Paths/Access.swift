@@ -26,6 +26,10 @@ extension Filesystem {
     if wanted.isSubset(of: [.read, .execute]), place.callerHoldsKey || place.access.holdsKey(of: file, caller) {
       return true
     }
+    if wanted.contains(.write), place.isInTrash {
+      let isFrozen: Bool = file.type == .file && (place.wayRecords + [record]).contains(where: \.links.part.isFrozen)
+      if isFrozen || place.isClosedInTrash { return false }
+    }
     // A version must keep its content.
     if wanted.contains(.write), place.nameWithinHome.flatMap({ TrashName($0) })?.kind == .version { return false }
     return wanted.isEmpty ? place.access.reveals(file, to: caller) : place.access.permits(wanted, by: file, for: caller)
