@@ -115,6 +115,7 @@ extension Blocktree_V1_WebLinkService {
     /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
+    /// > It follows saves of its file, and opens nothing after its target was removed.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "MakeWebLink" method.
         ///
@@ -212,6 +213,7 @@ extension Blocktree_V1_WebLinkService {
     /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
+    /// > It follows saves of its file, and opens nothing after its target was removed.
     public protocol ServiceProtocol: Blocktree_V1_WebLinkService.StreamingServiceProtocol {
         /// Handle the "MakeWebLink" method.
         ///
@@ -307,6 +309,7 @@ extension Blocktree_V1_WebLinkService {
     /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
+    /// > It follows saves of its file, and opens nothing after its target was removed.
     public protocol SimpleServiceProtocol: Blocktree_V1_WebLinkService.ServiceProtocol {
         /// Handle the "MakeWebLink" method.
         ///
@@ -561,6 +564,7 @@ extension Blocktree_V1_WebLinkService {
     /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
+    /// > It follows saves of its file, and opens nothing after its target was removed.
     public protocol ClientProtocol: Sendable {
         /// Call the "MakeWebLink" method.
         ///
@@ -676,6 +680,7 @@ extension Blocktree_V1_WebLinkService {
     /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
+    /// > It follows saves of its file, and opens nothing after its target was removed.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 

@@ -97,6 +97,12 @@ public nonisolated struct Blocktree_V1_StoredWebLink: Sendable {
   /// The `ContentPart.content_id` of the target if it is a directory, otherwise of its directory.
   public var folderID: Data = Data()
 
+  /// For a file: its `LinksPart.lineage`, or the value that its next save gets. 0 in links of earlier releases.
+  public var lineage: Int64 = 0
+
+  /// The highest `LinksPart.lineage` of the directories on the path, which another clock may have set.
+  public var lastRemovalNs: Int64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -333,7 +339,7 @@ nonisolated extension Blocktree_V1_WebLink: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_StoredWebLink: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StoredWebLink"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}link\0\u{3}token_digest\0\u{3}password_hash\0\u{1}credential\0\u{3}key_id\0\u{3}folder_id\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}link\0\u{3}token_digest\0\u{3}password_hash\0\u{1}credential\0\u{3}key_id\0\u{3}folder_id\0\u{1}lineage\0\u{3}last_removal_ns\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -347,6 +353,8 @@ nonisolated extension Blocktree_V1_StoredWebLink: SwiftProtobuf.Message, SwiftPr
       case 4: try { try decoder.decodeSingularStringField(value: &self.credential) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
       case 6: try { try decoder.decodeSingularBytesField(value: &self.folderID) }()
+      case 7: try { try decoder.decodeSingularSFixed64Field(value: &self.lineage) }()
+      case 8: try { try decoder.decodeSingularSFixed64Field(value: &self.lastRemovalNs) }()
       default: break
       }
     }
@@ -375,6 +383,12 @@ nonisolated extension Blocktree_V1_StoredWebLink: SwiftProtobuf.Message, SwiftPr
     if !self.folderID.isEmpty {
       try visitor.visitSingularBytesField(value: self.folderID, fieldNumber: 6)
     }
+    if self.lineage != 0 {
+      try visitor.visitSingularSFixed64Field(value: self.lineage, fieldNumber: 7)
+    }
+    if self.lastRemovalNs != 0 {
+      try visitor.visitSingularSFixed64Field(value: self.lastRemovalNs, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -385,6 +399,8 @@ nonisolated extension Blocktree_V1_StoredWebLink: SwiftProtobuf.Message, SwiftPr
     if lhs.credential != rhs.credential {return false}
     if lhs.keyID != rhs.keyID {return false}
     if lhs.folderID != rhs.folderID {return false}
+    if lhs.lineage != rhs.lineage {return false}
+    if lhs.lastRemovalNs != rhs.lastRemovalNs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -223,6 +223,59 @@ struct ShareReviewTests {
     }
   }
 
+  @Test("A share that no process has seen voids proofs and openings, however the file has left it")
+  func unseenShare() async throws {
+    try await InProcessDomain.withTwoFilesystems { domain, filesystem, other in
+      try await Self.prepare(domain, filesystem)
+      let (first, second) = (Process(filesystem), Process(other))
+      for name in ["/team", "/team/sub", "/team/dir"] { try await filesystem.makeDirectory(name) }
+      try await filesystem.makeDirectory("/closed", mode: 0o700)
+      var files: [OpenFiles.Opened] = []
+      for name in ["team/a", "team/dir/b", "team/sub/c", "team/sub/d", "e", "f", "team/public", "unshared"] {
+        try await filesystem.put("/" + name, [1], mode: 0o666)
+        files.append(try await first.make("/" + name, for: Self.ann))
+      }
+      for name in ["e", "f", "unshared"] { try await filesystem.move("/" + name, to: "/closed/" + name) }
+      _ = try await filesystem.makeLink(path("/closed/e"), as: path("/team/e"), filesystem.asOwner)
+      try await Self.share("/team", mayWrite: true, filesystem)
+      try await filesystem.remove("/team/e")
+      try await filesystem.move("/closed/f", to: "/team/f")
+      for name in ["a", "dir", "f"] { try await filesystem.move("/team/" + name, to: "/closed/" + name) }
+      try await filesystem.move("/team/public", to: "/public")
+      try await filesystem.parts.shares.change(path("/team"), .end, filesystem.asOwner)
+      try await filesystem.move("/team/sub/d", to: "/closed/d")
+      let expected = [false, false, false, false, false, false, true, true]
+      #expect(try await Self.reopen(files, at: second) == expected)
+      #expect(try await Self.review(files, at: first) == expected)
+      for running in [first, second] { await running.end() }
+    }
+  }
+
+  @Test("Renewing a proof does not extend it, and present permissions reopen a file after any time")
+  func firstDate() async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      let process = Process(filesystem)
+      try await filesystem.makeDirectory("/open", mode: 0o777)
+      try await filesystem.makeDirectory("/closed", mode: 0o700)
+      var files = [try await process.make("/open/own", mode: 0o400, for: Self.ann)]
+      for name in ["/open/lost", "/open/stays", "/open/nameless"] {
+        try await filesystem.put(name, [1], mode: 0o666)
+        files.append(try await process.make(name, for: Self.ann))
+      }
+      try await filesystem.move("/open/lost", to: "/closed/lost")
+      try await filesystem.remove("/open/nameless")
+      clock.advance(seconds: 20 * 3_600)
+      let place = FileReference(path("/open/lost"), .init(files[1].info.fileID))
+      let again = try await process.files.open(place, writes: true, after: files[1].proof, for: Self.ann)
+      let renewed = try process.files.renewLeases([files[1].address], for: Self.ann)[0]?.proof ?? []
+      #expect(try await Self.reopen([again], with: renewed, at: process) == [true])
+      clock.advance(seconds: 5 * 3_600)
+      #expect(try await Self.reopen(files + [again], at: process) == [true, false, true, true, false])
+      #expect(try await Self.reopen([again], with: renewed, at: process) == [false])
+      await process.end()
+    }
+  }
+
   @Test("A site closes the files of a member that the cluster above has removed")
   func site() async throws {
     try await DelegatedSite.with { site in

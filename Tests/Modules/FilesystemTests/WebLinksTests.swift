@@ -141,6 +141,83 @@ struct WebLinksTests {
     }
   }
 
+  @Test("a link follows each way of saving, and ends with a removal", arguments: [false, true], [false, true])
+  func saves(hasTrash: Bool, isFromEarlierRelease: Bool) async throws {
+    try await InProcessDomain.withFilesystem { domain, first in
+      let (member, clock) = (try #require(first.member), TestClock())
+      try await member.formatLevels.raiseAsOnlyMember(to: .shares)
+      try await first.add(domain.principal(.user, "/ann"))
+      let files = try await FilesystemParts(
+        sectors: member, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,
+        now: { clock.now }
+      ).core
+      var ann = OperationContext(caller: .principal(path("/ann")))
+      if hasTrash { (ann.defaultSecondsInTrash, ann.replacementTrashPolicy) = (86_400, .filesAndEmptyDirectories) }
+      func move(_ from: String, _ to: String, exchanges: Bool = false) async throws {
+        _ = try await files.rename(path(from), to: path(to), noReplace: false, exchanges: exchanges, ann)
+      }
+      @discardableResult func remove(_ name: String) async throws -> PathComponent? {
+        try await files.remove(path(name), expecting: .any, keeping: .withContents, ann)?.nameInDirectory.encodedName
+      }
+      func link(_ target: String) async throws -> MadeWebLink {
+        defer { clock.advance(seconds: 61) }
+        let made = try await MadeWebLink(target, by: domain.person, in: files)
+        guard isFromEarlierRelease else { return made }
+        let store = try await WebLinkStore(files)
+        var stored = try #require(try await store.link(made.link.id))
+        (stored.lineage, stored.lastRemovalNs) = (0, 0)
+        try await store.add(stored)
+        return made
+      }
+      for name in ["/t", "/t/d"] { try await files.makeDirectory(name) }
+      try await files.parts.shares.change(path("/t"), .add([.init(path("/ann"), mayWrite: true)]), files.asOwner)
+      for name in ["/t/f", "/t/d/f", "/t/older"] { try await files.put(name, [1]) }
+      let made = try await link("/t/f")
+      // A process of an earlier release stores no lineage, so its save must count.
+      let saves = [
+        "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f d/aside,mv n f", "rm f,put f", "put n,rm f,mv n f",
+        "put n,swap n f,rm n", "put n,rm f,ln n f,rm n", "mv f away,wait f,mv away f", "put f,forget f", "put f",
+      ]
+      for save in saves {
+        for words in save.split(separator: ",").map({ $0.split(separator: " ") }) {
+          let names = words.dropFirst().map { "/t/\($0)" }
+          switch words[0] {
+          case "put": try await files.put(names[0], Array(save.utf8), as: ann)
+          case "rm": try await remove(names[0])
+          case "ln": _ = try await files.makeLink(path(names[0]), as: path(names[1]), ann)
+          case "wait": clock.advance(seconds: 61)
+          case "forget":
+            var edit = Edit(files, caller: .principal(files.identity.path))
+            let draft = try await edit.draft(files.stat(path(names[0]), follow: false, for: ann.caller).fileID)
+            var links = try #require(draft.currentLinks)
+            links.lineage = 0
+            edit.put(draft.changing(links, actingFor: nil))
+            _ = try await files.commit(&edit)
+          default: try await move(names[0], names[1], exchanges: words[0] == "swap")
+          }
+        }
+        #expect(try await made.opens(in: files), "\(save)")
+        clock.advance(seconds: 61)
+      }
+
+      try await remove("/t/f")
+      try await files.put("/t/f", [2])
+      #expect(try await !made.opens(in: files), "another person's file")
+      let next = try await link("/t/f")
+      try await remove("/t/f")
+      clock.advance(seconds: 61)
+      if isFromEarlierRelease { try await files.put("/t/f", [3], as: ann) } else { try await move("/t/older", "/t/f") }
+      #expect(try await !next.opens(in: files), "a later file")
+      for (target, removed) in [("/t/f", "/t/f"), ("/t/d", "/t/d"), ("/t/d/f", "/t/d")] where hasTrash {
+        let made = try await link(target)
+        #expect(try await made.opens(in: files))
+        let item = try #require(try await remove(removed))
+        try await move("/t/\(item)", removed)
+        #expect(try await !made.opens(in: files), "\(target) is restored")
+      }
+    }
+  }
+
   @Test("a link leads into another cluster, and survives its drain")
   func drain() async throws {
     try await DelegatedSite.with { site in
@@ -148,7 +225,15 @@ struct WebLinksTests {
       try await site.siteFilesystem.put("/site/folder/file", [1])
       let made = try await MadeWebLink("/site/folder", by: site.domain.person, in: site.rootFilesystem)
       #expect(try await made.opens("/file", in: site.rootFilesystem))
+      try await site.siteFilesystem.put("/site/top", [1])
+      try await site.siteFilesystem.put("/site/top", [2])
+      let file = try await MadeWebLink("/site/top", by: site.domain.person, in: site.rootFilesystem)
+      try await site.siteFilesystem.put("/site/new", [3])
+      try await site.siteFilesystem.move("/site/new", to: "/site/top")
+      #expect(try await file.opens(in: site.rootFilesystem))
+      let later = try await MadeWebLink("/site/top", by: site.domain.person, in: site.rootFilesystem)
       try await site.drain()
+      #expect(try await later.opens(in: site.rootFilesystem))
       #expect(try await made.opens("/file", in: site.rootFilesystem))
     }
   }

@@ -36,6 +36,7 @@ package final class Filesystem: Sendable {
   /// serve.
   let pendingCrossClusterInodes = CrossClusterInodeTable()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
+  let vacatedNames: VacatedNames = VacatedNames()
   private let combiner: CommitCombiner = CommitCombiner()
   let pacing: CommitPacing = CommitPacing()
   let content: FileContentIO

@@ -72,19 +72,39 @@ struct FileHandles: Sendable {
   func makeProof(of file: OpenFile) -> [UInt8]? {
     let key = file.inode.key.flatMap { key in self.core.homeDirectory.key.flatMap { SealedOpenFileKey(key, under: $0) }
     }
-    let proof = OpeningProof(of: file, at: self.core.identity.path, issued: self.core.now(), key: key)
+    let proof = OpeningProof(of: file, at: self.core.identity.path, key: key)
     return try? SignedOpeningProof(proof, self.core.signer.key).bytes
   }
 
-  /// Verifies a proof that a caller has sent for a file; nil when it is not valid.
+  /// Verifies a proof that a caller has sent for a file; nil when it is not valid. It may have expired.
   func checkProof(_ bytes: [UInt8], of file: FileID, for caller: CallerIdentity) -> OpeningProof? {
     guard !bytes.isEmpty, let signed = try? SignedOpeningProof(bytes: bytes) else { return nil }
     let proof = signed.proof
-    guard proof.fileID == file, proof.principal == caller.path,
-      self.core.now().subtractingReportingOverflow(proof.issued).partialValue.magnitude < OpeningProof.lifetime,
-      self.mayIssueProofs(proof.process, signed.key)
+    guard proof.fileID == file, proof.principal == caller.path, self.mayIssueProofs(proof.process, signed.key)
     else { return nil }
     return proof
+  }
+
+  /// Limits a reopened file to the present permissions if its proof has expired, or the file has been in a share.
+  func review(
+    _ found: inout FoundFile, reopenedBy proof: OpeningProof, for caller: CallerIdentity
+  ) async throws(FilesystemError) {
+    // Outside shares, an owner can grant itself all permissions anyway.
+    let hasExpired: Bool = proof.hasExpired(at: self.core.now()) && found.info.rules.owner != proof.principal
+    let use = FileUse(
+      fileID: proof.fileID, caller: caller, path: found.path, shareLocation: proof.shareLocation,
+      checkedAt: proof.issued)
+    var review = ShareReview(self.core)
+    guard let verdict = try await review.verdict(on: use, evenIfUnshared: hasExpired) else {
+      found.openedAt = proof.issued
+      return
+    }
+    found.permitted.formIntersection(verdict.permitted)
+    found.sharedDirectory = verdict.directory
+    // The rules of a former version do not follow those of its file, so they cannot replace the proof.
+    if verdict.directory == nil, found.path.components.last.flatMap({ TrashName($0) })?.kind == .version {
+      found.permitted = []
+    }
   }
 
   /// Whether a key belongs to a filesystem service for the same directory as this process. Such a process could grant
@@ -275,4 +295,6 @@ struct FoundFile: Sendable {
   /// Whether the file's rules gave the caller any permission when the file was first opened; nil to check now.
   var wasPermittedWithoutReadcap: Bool?
   var sharedDirectory: DirectoryInShare?
+  /// The time of the proof that the permissions come from; nil if they were checked now.
+  var openedAt: Int64?
 }

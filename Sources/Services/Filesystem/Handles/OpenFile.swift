@@ -67,6 +67,8 @@ final class OpenFile: Sendable {
     var inode: InodeState
     var permitted: Permission
     var sharedDirectory: DirectoryInShare?
+    /// See ``FileUse/checkedAt``.
+    var checkedAt: Int64
     /// The time at which the file is closed without a sign of life from its owner.
     var leaseExpiry: Instant
     /// Nil while the file is open.
@@ -106,6 +108,8 @@ final class OpenFile: Sendable {
   var permitted: Permission { self.state.withLock { $0.permitted } }
   /// Whether the file's rules, not only a readcap, gave the caller any permission when the file was opened.
   let wasPermittedWithoutReadcap: Bool
+  /// When the caller last opened the file without relying on a proof, in nanoseconds since 1970 UTC.
+  let openedAt: Int64
   /// The opening as the file's cluster knows it. The cluster does not delete the file while it exists.
   let opening: OpenInode
   let writes = WriteDependencies()
@@ -117,8 +121,10 @@ final class OpenFile: Sendable {
   private let slot: SharedLimit.Reservation
 
   init(
-    _ opening: OpenInode, _ found: FoundFile, of caller: OpenFileCaller, owner: ActorAddress?, now: Instant
+    _ opening: OpenInode, _ found: FoundFile, of caller: OpenFileCaller, owner: ActorAddress?, openedAt: Int64,
+    now: Instant
   ) {
+    self.openedAt = openedAt
     self.fileID = opening.fileID
     self.opening = opening
     self.wasPermittedWithoutReadcap = found.wasPermittedWithoutReadcap ?? Self.admits(found.info.rules, caller.identity)
@@ -127,7 +133,7 @@ final class OpenFile: Sendable {
     self.state = Mutex(
       State(
         path: found.path, inode: found.inode, permitted: found.permitted, sharedDirectory: found.sharedDirectory,
-        leaseExpiry: now + OpenFileLimits.lease, lockExpiry: now, credential: caller.credential))
+        checkedAt: openedAt, leaseExpiry: now + OpenFileLimits.lease, lockExpiry: now, credential: caller.credential))
   }
 
   private static func admits(_ rules: AccessRules, _ caller: CallerIdentity) -> Bool {
@@ -145,24 +151,26 @@ final class OpenFile: Sendable {
 
   var use: FileUse {
     self.state.withLock {
-      FileUse(fileID: self.fileID, caller: self.caller, path: $0.path, shareLocation: $0.sharedDirectory?.location)
+      FileUse(
+        fileID: self.fileID, caller: self.caller, path: $0.path, shareLocation: $0.sharedDirectory?.location,
+        checkedAt: $0.checkedAt)
     }
   }
 
   /// Takes lost permissions away. Closes the file if none remain, or if its locks may rely on a lost one.
   ///
-  /// - Returns: the file's location if it has entered a share. The caller then gets a proof that names this share.
-  func restrict(to verdict: ShareReview.Verdict) -> ShareLocation? {
+  /// - Parameter time: the beginning of the review, in nanoseconds since 1970 UTC.
+  func restrict(to verdict: ShareReview.Verdict, at time: Int64) {
     self.state.withLock { state in
-      let location: ShareLocation? = verdict.directory?.location
-      let entered: ShareLocation? = location?.folder == state.sharedDirectory?.location.folder ? nil : location
-      if entered != nil { state.lastProofTime = nil }
-      state.sharedDirectory = verdict.directory
-      if state.permitted.isSubset(of: verdict.permitted) { return entered }
+      // The caller gets a proof that names the new share.
+      if let folder = verdict.directory?.location.folder, folder != state.sharedDirectory?.location.folder {
+        state.lastProofTime = nil
+      }
+      (state.sharedDirectory, state.checkedAt) = (verdict.directory, time)
+      if state.permitted.isSubset(of: verdict.permitted) { return }
       state.permitted.formIntersection(verdict.permitted)
       let mayHaveLocks: Bool = state.token != 0 || !state.changeCount.isMultiple(of: 2)
       if state.permitted.isEmpty || mayHaveLocks { state.closeReason = state.closeReason ?? .revoked }
-      return entered
     }
   }
 

@@ -19,7 +19,7 @@ struct OpeningProof: Hashable, Sendable {
   let wasPermittedWithoutReadcap: Bool
   /// The path where the file was last found.
   let lastKnownPath: TreePath
-  /// Nanoseconds since 1970 UTC.
+  /// When the permissions were checked, in nanoseconds since 1970 UTC. Renewed proofs keep this time.
   let issued: Int64
   /// The key of the file; nil if there is none. Needed when the file has no name any more, so that no directory
   /// contains its key.
@@ -27,9 +27,9 @@ struct OpeningProof: Hashable, Sendable {
   /// Nil if the file was not in a share.
   let shareLocation: ShareLocation?
 
-  /// Nanoseconds for which a proof is valid.
+  /// Nanoseconds for which a proof replaces the present permissions. Later it only helps to find the file.
   static let lifetime: UInt64 = 86_400_000_000_000
-  /// Nanoseconds after which a caller gets a new proof.
+  /// Nanoseconds after which a caller gets a new proof, with the present path and key.
   static let renewal: UInt64 = 3_600_000_000_000
   private static let label = "blocktree/open-file"
 
@@ -53,6 +53,9 @@ struct OpeningProof: Hashable, Sendable {
     }
     return writer.bytes
   }
+
+  /// - Parameter now: nanoseconds since 1970 UTC.
+  func hasExpired(at now: Int64) -> Bool { (Int128(now) - Int128(self.issued)).magnitude >= Self.lifetime }
 
   fileprivate init(bytes: [UInt8]) throws(TrustError) {
     var reader = try CanonicalReader(bytes, label: Self.label)
@@ -81,14 +84,14 @@ struct OpeningProof: Hashable, Sendable {
     return path
   }
 
-  init(of file: OpenFile, at process: TreePath, issued: Int64, key: SealedOpenFileKey?) {
+  init(of file: OpenFile, at process: TreePath, key: SealedOpenFileKey?) {
     self.fileID = file.fileID
     self.process = process
     self.principal = file.principal
     self.permitted = file.permitted
     self.wasPermittedWithoutReadcap = file.wasPermittedWithoutReadcap
     self.lastKnownPath = file.path
-    self.issued = issued
+    self.issued = file.openedAt
     self.key = key
     self.shareLocation = file.use.shareLocation
   }

@@ -25,9 +25,12 @@ struct FileUse: Sendable {
   let path: TreePath
   /// Where the file was last found, if it was in a share.
   let shareLocation: ShareLocation?
+  /// When the permissions were last checked, in nanoseconds since 1970 UTC. A share since then voids them. The default
+  /// is for reads of one version, which see no later content.
+  var checkedAt: Int64 = .max
 }
 
-/// Finds the present permissions for files in use that are in a share, or have just left one. Such files do not keep
+/// Finds the present permissions for files in use that are in a share, or have been in one. Such files do not keep
 /// the permissions from when they were opened.
 ///
 /// A review follows the parents in the records, so renames do not matter. It caches directories: use each value for one
@@ -46,19 +49,25 @@ struct ShareReview: Sendable {
   init(_ core: Filesystem) { self.core = core }
 
   /// - Parameter lastInfo: describes the file if it was deleted.
-  /// - Returns: nil if no share concerns the file.
+  /// - Returns: nil if no share concerns the file, unless `evenIfUnshared` is set.
   /// - Throws: `notFound` if the file was deleted, or its directories changed during the review.
-  mutating func verdict(on use: FileUse, lastInfo: FileInfo? = nil) async throws(FilesystemError) -> Verdict? {
+  mutating func verdict(
+    on use: FileUse, lastInfo: FileInfo? = nil, evenIfUnshared: Bool = false
+  ) async throws(FilesystemError) -> Verdict? {
     let record: InodeRecord? = try await self.record(use.fileID)
     guard let file = record.map({ FileInfo($0) }) ?? lastInfo else { throw .notFound }
     var parents: [FileID] = record?.links.part.parents ?? []
+    var wasShared: Bool = use.shareLocation != nil || (record?.links.part.lastShared ?? 0) >= use.checkedAt
     if parents.isEmpty {
-      guard let former = try await self.formerDirectory(of: use, record?.links.part.pending) else { return Verdict() }
+      guard let former = try await self.formerDirectory(of: use, record?.links.part.pending, wasShared: wasShared)
+      else { return Verdict() }
       parents = [former]
     }
     var verdict = Verdict()
     for parent in parents {
-      guard let way = try await self.way(to: parent) else { continue }
+      guard let records = try await self.way(to: parent) else { continue }
+      if records.contains(where: { $0.links.part.lastShared >= use.checkedAt }) { wasShared = true }
+      let way: [AttributesPart] = records.map(\.attributes.part)
       var (access, hasKey): (PathAccess, Bool) = (.open, false)
       for directory in way {
         hasKey = hasKey && !directory.isCutOff || access.holdsKey(of: directory, use.caller)
@@ -74,21 +83,22 @@ struct ShareReview: Sendable {
         verdict.directory = DirectoryInShare(location, access) ?? verdict.directory
       }
     }
-    return verdict.directory == nil && use.shareLocation == nil ? nil : verdict
+    return verdict.directory != nil || wasShared || evenIfUnshared ? verdict : nil
   }
 
   /// The directory that decides about a file without a name: its last one, or else its shared folder. The old path
   /// counts only if no share is known, because it may lead elsewhere now.
   ///
   /// - Returns: nil if the shared folder was deleted, so that it has no members.
-  private mutating func formerDirectory(of use: FileUse, _ mark: PendingMark?) async throws(FilesystemError) -> FileID?
-  {
+  private mutating func formerDirectory(
+    of use: FileUse, _ mark: PendingMark?, wasShared: Bool
+  ) async throws(FilesystemError) -> FileID? {
     for case let id? in [mark?.directory ?? use.shareLocation?.directory, use.shareLocation?.folder] {
       do throws(FilesystemError) { if try await self.directory(id) != nil { return id } } catch {
         guard case .permissionDenied = error else { throw error }
       }
     }
-    guard use.shareLocation == nil else { return nil }
+    if wasShared { return nil }
     var directory: InodeState = self.core.homeDirectory
     for name in use.path.components.dropFirst(self.core.home.path.depth).dropLast() {
       guard directory.key != nil, let entry = try await self.core.recordAndEntry(for: name, in: directory)?.entry,
@@ -100,8 +110,8 @@ struct ShareReview: Sendable {
   }
 
   /// The directories from the root down to this one; nil if they lie outside the home, and are closed to this process.
-  private mutating func way(to directory: FileID) async throws(FilesystemError) -> [AttributesPart]? {
-    var way: [AttributesPart] = []
+  private mutating func way(to directory: FileID) async throws(FilesystemError) -> [InodeRecord]? {
+    var way: [InodeRecord] = []
     var next: FileID = directory
     while way.count <= TreePath.byteCountMax / 2 {
       let found: InodeRecord?
@@ -110,12 +120,12 @@ struct ShareReview: Sendable {
         return nil
       }
       guard let record = found else { break }
-      way.append(record.attributes.part)
+      way.append(record)
       if next == .rootDirectory { return way.reversed() }
       if next == self.core.home.fileID {
         // This refreshes the copies of the records above.
         _ = try await self.core.accessAboveHome(for: .anonymous)
-        return self.core.ancestors.ancestorRecords.map { (way + $0.map(\.attributes.part)).reversed() }
+        return self.core.ancestors.ancestorRecords.map { (way + $0).reversed() }
       }
       guard let parent = record.links.part.parents.first ?? record.links.part.pending?.directory else { break }
       next = parent
@@ -154,7 +164,7 @@ extension ShareReview {
   private static let filesPerReviewMin: Int = 16
 
   /// Takes permissions away from open files. A file that cannot be checked now keeps them until the next call.
-  static func restrict(_ files: [OpenFile], in core: Filesystem, history: ShareHistory) async {
+  static func restrict(_ files: [OpenFile], in core: Filesystem) async {
     // Shares need this level in the root cluster.
     if core.home.path.isRoot, let level = try? await core.sectors.appliedFormatLevel(), level < .shares { return }
     let count: Int = max(Self.filesPerReviewMin, files.count / Self.concurrencyMax + 1)
@@ -162,9 +172,10 @@ extension ShareReview {
       for start in stride(from: 0, to: files.count, by: count) {
         group.addTask {
           var review = ShareReview(core)
+          let began: Int64 = core.now()
           for file in files[start...].prefix(count) {
             guard let verdict = try? await review.verdict(on: file.use) else { continue }
-            if let entered = file.restrict(to: verdict) { history.record(file.fileID, at: entered) }
+            file.restrict(to: verdict, at: began)
           }
         }
       }

@@ -93,7 +93,7 @@ extension OpenFiles {
     case .checkShares(let generation, let files):
       (subject, began) = (.shares(generation), self.now())
       await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
-        await ShareReview.restrict(files, in: self.filesystem, history: self.shareHistory)
+        await ShareReview.restrict(files, in: self.filesystem)
       }
     case .checkOwners(let process, let files):
       (subject, began) = (.owners(process), self.now())

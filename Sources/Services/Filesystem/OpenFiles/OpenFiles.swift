@@ -71,7 +71,6 @@ package final class OpenFiles: Sendable {
   private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countPerPrincipalMax)
   let now: @Sendable () -> Instant
   let state = Mutex(State())
-  let shareHistory: ShareHistory
 
   /// Time limit for closing all files at shutdown.
   private static let shutdownTimeout = Duration.seconds(2)
@@ -87,7 +86,6 @@ package final class OpenFiles: Sendable {
     now: @escaping @Sendable () -> Instant = { .now }
   ) {
     self.parts = parts
-    self.shareHistory = ShareHistory(parts.core)
     self.runtime = runtime
     self.findEndedActors = findEnded
     self.isCredentialRemoved = isRemoved
@@ -148,7 +146,7 @@ package final class OpenFiles: Sendable {
     after proof: [UInt8] = [], for caller: CallerIdentity, with credential: VerifiedCredential?
   ) async throws(FilesystemError) -> Opened {
     let principal = try OperationContext(caller: caller).writingPrincipal()
-    let asked = self.now()
+    let (asked, time): (Instant, Int64) = (self.now(), self.filesystem.now())
     if let owner { try await self.requireOwnerExists(owner) }
     let place = try await self.reserveSlot(principal)
     let reopened = try await self.findReopenedFile(path, writes: writes, creation, after: proof, for: caller)
@@ -163,7 +161,7 @@ package final class OpenFiles: Sendable {
     let file = OpenFile(
       held.open, held.found,
       of: OpenFileCaller(identity: caller, principal: principal, credential: credential, slot: place),
-      owner: owner, now: asked)
+      owner: owner, openedAt: held.found.openedAt ?? time, now: asked)
     let (parts, now) = (self.parts, self.now)
     let actor: ActorRef<OpenFileActorMessage>
     do {
@@ -234,16 +232,7 @@ package final class OpenFiles: Sendable {
     else { return nil }
     do throws(FilesystemError) {
       var found: FoundFile = try await self.parts.handles.file(reopenedBy: proof)
-      var review = ShareReview(self.filesystem)
-      let location: ShareLocation? = self.shareHistory.location(after: proof) ?? proof.shareLocation
-      let use = FileUse(fileID: known.file, caller: caller, path: found.path, shareLocation: location)
-      if let verdict = try await review.verdict(on: use) {
-        found.permitted.formIntersection(verdict.permitted)
-        found.sharedDirectory = verdict.directory
-        if let present = verdict.directory?.location, present.folder != location?.folder {
-          self.shareHistory.record(known.file, at: present)
-        }
-      }
+      try await self.parts.handles.review(&found, reopenedBy: proof, for: caller)
       guard found.permitted.contains(writes ? .write : .read) else { return nil }
       return try await self.registerHandle(found)
     } catch {

@@ -72,6 +72,11 @@ struct WebLinkTarget: Sendable {
     return self.records.prefix(isDirectory ? depth + 1 : depth).last?.content.part.stableContentID
   }
 
+  /// The last time when a directory down to a depth went to the trash, in nanoseconds since 1970 UTC; 0 for never.
+  func lastRemoval(depth: Int) -> Int64 {
+    self.records.prefix(depth + 1).filter { $0.attributes.part.type == .directory }.map(\.links.part.lineage).max() ?? 0
+  }
+
   /// Whether a person has a permission for ``fileOrDirectory``.
   func permits(_ wanted: Permission, _ person: TreePath) -> Bool {
     guard let last = self.fileOrDirectory else { return false }

@@ -49,6 +49,8 @@ package struct WebLinks: Sendable {
     stored.credential = caller.path.description
     stored.keyID = Data(caller.keyID.bytes)
     stored.folderID = Data(target.folderID(depth: path.depth, isDirectory: stored.link.isDirectory) ?? [])
+    stored.lineage = stored.link.isDirectory ? 0 : Lineage(of: file).rawValue
+    stored.lastRemovalNs = target.lastRemoval(depth: path.depth)
     guard try await self.hasCredential(stored, store) else { throw .permissionDenied }
     var link: Blocktree_V1_WebLink = try await self.additions.runExclusively { () async throws(FilesystemError) in
       try await self.add(stored)
@@ -157,9 +159,12 @@ package struct WebLinks: Sendable {
   /// The file at or below a link's path, if the link opens it.
   private static func file(at target: WebLinkTarget, through stored: Blocktree_V1_StoredWebLink) -> FileID? {
     guard let path = try? TreePath(parsing: stored.link.path), let maker = try? TreePath(parsing: stored.link.maker),
-      target.folderID(depth: path.depth, isDirectory: stored.link.isDirectory) == Array(stored.folderID)
+      target.folderID(depth: path.depth, isDirectory: stored.link.isDirectory) == Array(stored.folderID),
+      target.lastRemoval(depth: path.depth) <= max(stored.link.createdNs, stored.lastRemovalNs),
+      let file = try? target.readableFile(for: maker),
+      stored.link.isDirectory || Lineage(of: file).continues(stored.lineage, at: stored.link.createdNs)
     else { return nil }
-    return try? target.readableFile(for: maker).fileID
+    return file.fileID
   }
 
   private static func isMaker(_ caller: VerifiedCredential, of link: Blocktree_V1_WebLink) -> Bool {

@@ -61,6 +61,7 @@ extension Edit {
       throw try await self.damageOrConflict(.dataLoss(file, .record))
     }
     links.parents[place] = to
+    if from != to { links.lastShared = max(links.lastShared, await self.lastShared(in: from)) }
     // Within one directory the links stay the same, but signing them again gives the inode a new version.
     self.put(draft.changing(links, actingFor: self.actingFor))
   }
@@ -70,6 +71,23 @@ extension Edit {
     guard var links = draft.currentLinks, links.isFrozen != isFrozen else { return }
     links.isFrozen = isFrozen
     self.put(draft.changing(links, actingFor: self.actingFor))
+  }
+
+  /// The last time when the files in a directory were in a share: 0 for never, and now if that is unknown. Ignores the
+  /// home and the directories above it, which no file can leave.
+  func lastShared(in directory: FileID) async -> Int64 {
+    var (next, last): (FileID, Int64) = (directory, 0)
+    for _ in 0..<SectorLimits.ancestorsMax {
+      if next == self.filesystem.home.fileID { return last }
+      // Resolving the path has just cached these records.
+      var record: InodeRecord? = self.knownDraft(next)?.old ?? self.filesystem.inodes.record(of: next)
+      if record == nil { record = try? await self.filesystem.newestRecord(next) }
+      guard let links = record?.links.part, record?.attributes.part.share == nil,
+        let parent = links.parents.first ?? links.pending?.directory
+      else { break }
+      (next, last) = (parent, max(last, links.lastShared))
+    }
+    return max(last, self.time)
   }
 
   /// Requires that a directory is empty, both now and when the edit is committed.

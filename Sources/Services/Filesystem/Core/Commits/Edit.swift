@@ -212,6 +212,13 @@ struct Edit: Sendable {
     try await self.changeEntries(
       of: directory, list: { $0.insertUnchecked(entry) },
       tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
+    // This process's own work, such as a drain, keeps lineages.
+    guard let caller = self.actingFor, let draft = self.knownDraft(entry.fileID), var links = draft.currentLinks,
+      let lineage = self.filesystem.vacatedNames.lineage(
+        of: draft, named: entry.name, in: directory.fileID, by: caller, at: self.time)
+    else { return }
+    links.lineage = lineage.rawValue
+    self.put(draft.changing(links, actingFor: caller))
   }
 
   /// Sets the key of an inode whose draft has a new key epoch.
@@ -224,6 +231,11 @@ struct Edit: Sendable {
   }
 
   mutating func removeEntry(_ name: PathComponent, in directory: InodeState) async throws(FilesystemError) {
+    if let caller = self.actingFor, let entry = try await self.entry(name, in: directory),
+      let draft = self.knownDraft(entry.fileID)
+    {
+      self.filesystem.vacatedNames.note(name, in: directory.fileID, of: draft, by: caller, at: self.time)
+    }
     try await self.changeEntries(
       of: directory, list: { $0.remove(name) }, tree: { tree throws(DirectoryTreeError) in try tree.remove(name) })
   }
@@ -261,6 +273,11 @@ struct Edit: Sendable {
   /// The record of an inode that the edit has read and not changed; nil otherwise.
   func recordIfUnchanged(asRead file: FileID) -> InodeRecord? {
     self.drafts[file] == nil ? self.directories[file]?.known.record ?? self.recordsRead[file] : nil
+  }
+
+  /// The draft of an inode that the edit has read or changed; nil otherwise.
+  func knownDraft(_ file: FileID) -> RecordDraft? {
+    self.drafts[file] ?? self.recordIfUnchanged(asRead: file).map { RecordDraft($0) }
   }
 
   /// The record of an inode whose version becomes a condition of the commit; nil when the inode does not exist.
@@ -348,6 +365,7 @@ struct Edit: Sendable {
       guard self.drafts[file] == nil else { throw .contended }
       if self.filesystem.refusedOpenFileRemovals.contains(file, at: self.time) {
         links.pending = PendingMark(directory: directory, operation: nil, since: self.time, isRemovedWhileOpen: true)
+        links.lastShared = max(links.lastShared, await self.lastShared(in: directory))
         return self.put(draft.changing(links, actingFor: self.actingFor))
       }
       // Only the file's cluster knows whether the file is open.
@@ -355,6 +373,7 @@ struct Edit: Sendable {
       draft.isRemoved = true
       self.put(draft)
     } else {
+      links.lastShared = max(links.lastShared, await self.lastShared(in: directory))
       self.put(draft.changing(links, actingFor: self.actingFor))
     }
   }
@@ -498,6 +517,10 @@ extension Edit.RecordDraft {
   }
 
   mutating func change(_ attributes: AttributesPart, at time: Int64, actingFor principal: TreePath?) {
+    if attributes.share == nil, self.currentAttributes?.share != nil, var links = self.currentLinks {
+      links.lastShared = max(links.lastShared, time)
+      self = self.changing(links, actingFor: principal)
+    }
     var attributes = attributes
     (attributes.version, attributes.changed, attributes.actingFor) = (self.version, time, principal)
     self.attributes = attributes

@@ -68,6 +68,9 @@ extension Filesystem {
       links.pending = PendingMark(
         directory: directory, operation: edit.operations.last?.id, since: edit.time)
       links.actingFor = draft.links?.actingFor
+      // The third commit may never happen. A file with a name keeps its lineage, because the second one may fail.
+      links.lastShared = draft.links?.lastShared ?? links.lastShared
+      if links.count == 0 { links.lineage = draft.links?.lineage ?? 0 }
       step.links = links
       changed.append(step)
     }

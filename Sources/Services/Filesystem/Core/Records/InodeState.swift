@@ -159,6 +159,11 @@ final class InodeCache: Sendable {
   /// The key that the inode was last looked up with; nil if it has no key or is not cached.
   func key(of file: FileID) -> FileKey? { self.table.withLock { $0.entry(file)?.state.key } }
 
+  /// The record that was last verified for an inode; nil if none is cached.
+  func record(of file: FileID) -> InodeRecord? {
+    self.table.withLock { $0.entry(file)?.state }?.lastCachedVersion?.record
+  }
+
   /// The state in this cache for the same inode and key. Creates it if the cache has none.
   func cachedState(_ state: InodeState) -> InodeState { self.state(state.fileID, type: state.type, key: state.key) }
 
