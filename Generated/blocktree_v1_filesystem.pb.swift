@@ -2272,8 +2272,8 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
 
   /// Opens a file again after the process where it was open has failed: the last `proof` of that opening, by the same
   /// principal. Needs `known`, and excludes `creates`. The permissions of the earlier opening then apply instead of the
-  /// present ones, even if the file has lost its last name. Proofs that are older than a day, or come from a process of
-  /// another directory, are ignored.
+  /// present ones, even if the file has lost its last name. That ends a day after the first opening, and once the file
+  /// has been in a share. Proofs from a process of another directory are ignored.
   public var proof: Data {
     get {_storage._proof}
     set {_uniqueStorage()._proof = newValue}

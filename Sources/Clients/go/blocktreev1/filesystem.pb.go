@@ -3622,8 +3622,8 @@ type OpenFileRequest struct {
 	Known *KnownFile `protobuf:"bytes,10,opt,name=known,proto3" json:"known,omitempty"`
 	// Opens a file again after the process where it was open has failed: the last `proof` of that opening, by the same
 	// principal. Needs `known`, and excludes `creates`. The permissions of the earlier opening then apply instead of the
-	// present ones, even if the file has lost its last name. Proofs that are older than a day, or come from a process of
-	// another directory, are ignored.
+	// present ones, even if the file has lost its last name. That ends a day after the first opening, and once the file
+	// has been in a share. Proofs from a process of another directory are ignored.
 	Proof []byte `protobuf:"bytes,11,opt,name=proof,proto3" json:"proof,omitempty"`
 	// With `creates`: whether to reserve ids for further files, if this request creates the file.
 	ReservesIds bool `protobuf:"varint,12,opt,name=reserves_ids,json=reservesIds,proto3" json:"reserves_ids,omitempty"`
