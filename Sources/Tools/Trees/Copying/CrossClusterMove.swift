@@ -104,8 +104,11 @@ package struct CrossClusterMove: Sendable {
     return settings
   }
 
-  /// The trash rule that a path inherits, as far as the caller may see the directories above it.
+  /// The trash rule that a path inherits. Earlier releases do not report it; then the visible directories decide.
   private func trashRule(above path: RemotePath) async -> TrashRule? {
+    if let parent = path.parent, let rule = try? await self.client.access(to: parent.text).trashRule {
+      return rule == .asAbove ? nil : rule
+    }
     if let rule = await self.ancestors(of: path).compactMap(\.trash).last { return rule }
     return try? await self.client.stat("/").trash
   }
