@@ -47,6 +47,13 @@ package struct Creations: Sendable {
           mode: mode, owner: writer, unix: unix)
       }
     } catch {
+      // Programs create their target, and accept that it exists. A member needs no permission above the share for that.
+      if case .permissionDenied = error,
+        let present = try? await self.core.stat(name, follow: false, for: request.caller),
+        present.share?.role(of: request.caller) != nil
+      {
+        throw .alreadyExists
+      }
       // Another caller may have created it meanwhile.
       guard parents, case .alreadyExists = error else {
         throw error
