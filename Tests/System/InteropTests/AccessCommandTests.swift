@@ -88,6 +88,12 @@ struct AccessCommandTests {
       (! btrpc --profile laptop cat $s/file)
       run access $s/file; lacks /ann
       run access $s; lacks /ann
+      btrpc mkdir /open && btrpc trash keep /open 1d
+      btrpc --profile bob put -m 0666 - $s/linked < local/file
+      btrpc ln $s/linked /open/name
+      run access $s/linked; has 'another name'
+      btrpc rm /open/name
+      run access $s/linked; lacks 'another name'
 
       btrpc --profile bob watch $s --once --settle 0 -- sh -c 'echo $BLOCKTREE_PATH >> changed' &
       for name in first second; do

@@ -64,13 +64,17 @@ struct AccessDescriptions: Sendable {
       audience = audience.limited(to: caller, isOpen: place.access.isOpen)
     }
     context.audience = audience.message
-    if place.path.components.contains(where: \.isInTrash) {
+    let kept: KeptAudience = KeptAudience(core: self.core)
+    if place.isInTrash {
+      let former: [AccessEntry.Subject] =
+        audience.share == nil ? KeptAudience.formerSubjects(of: record, at: place) : []
       // The access of other people would tell the caller about hidden directories.
       let subjects: [AccessEntry.Subject?] =
-        context.path.isEmpty ? [caller.path.map { .principal($0) }] : [nil] + Array(audience.subjects(for: file))
+        context.path.isEmpty
+        ? [caller.path.map { .principal($0) }] : [nil] + Array(audience.subjects(for: file).union(former))
       if subjects.count > Self.keptSubjectsMax { context.audience.isPartial = true }
       for subject in subjects.prefix(Self.keptSubjectsMax) {
-        context.keptAccess.append(try await self.keptAccess(of: subject, at: place.path))
+        context.keptAccess.append(try await kept.entry(for: subject, at: place.path))
       }
     }
     var holders: Set<TreePath> = Set(audience.keyHolders.keys).union(file.readcapHolders)
@@ -80,10 +84,15 @@ struct AccessDescriptions: Sendable {
       var byteCount: Int = 0
       for parent in parents.prefix(context.callerMayManage ? Self.otherNamesMax : 0) {
         guard let other = await self.way(to: parent, joining: way).map(Self.audience) else { continue }
-        let bytes: [UInt8] = (try? other.message.serializedBytes()) ?? []
+        var message: Blocktree_V1_Audience = other.message
+        // Like a share without members, such a name adds only the keys of its directories.
+        if (try? await kept.hasOnlyKeptNames(record, in: parent)) == true {
+          message.share = Share(manager: .root).message
+        }
+        let bytes: [UInt8] = (try? message.serializedBytes()) ?? []
         byteCount += bytes.count
         if byteCount > Self.otherNamesByteCountMax { break }
-        context.otherNames.append(other.message)
+        context.otherNames.append(message)
         holders.formUnion(other.keyHolders.keys)
       }
       context.omitsNames = context.otherNames.count < parents.count
@@ -99,34 +108,7 @@ struct AccessDescriptions: Sendable {
     let file: AttributesPart = record.attributes.part
     guard file.type == .directory else { return self.core.permits(.write, of: record, at: place, for: caller) }
     return self.core.permits([.write, .execute], of: record, at: place, for: caller)
-      && place.access.entering(file, for: caller).isOpen && !place.path.components.contains(where: \.isInTrash)
-  }
-
-  /// Looks up a file in the trash as a subject would, so that all rules of the trash apply.
-  ///
-  /// - Parameter subject: nil for anonymous callers.
-  private func keptAccess(of subject: AccessEntry.Subject?, at path: TreePath) async throws(FilesystemError)
-    -> Blocktree_V1_AccessEntry
-  {
-    let caller: CallerIdentity = subject.map(Audience.caller) ?? .anonymous
-    var permission: Permission = []
-    do throws(FilesystemError) {
-      let file: Filesystem.ResolvedFile = try await self.core.resolveExistingFile(path, for: caller, follow: false)
-      for wanted in [Permission.read, .execute]
-      where self.core.permits(wanted, of: file.known.record, at: file.place, for: caller) {
-        permission.insert(wanted)
-      }
-      if self.mayWrite(file.known.record, at: file.place, caller) { permission.insert(.write) }
-    } catch {
-      switch error {
-      case .permissionDenied, .notFound: break
-      default: throw error
-      }
-    }
-    return .with {
-      if let subject { ($0.path, $0.isGroup) = (subject.path.description, subject == .group(subject.path)) }
-      $0.permission = UInt32(permission.rawValue)
-    }
+      && place.access.entering(file, for: caller).isOpen && !place.isInTrash
   }
 
   private func isDevice(_ path: TreePath) async -> Bool {
