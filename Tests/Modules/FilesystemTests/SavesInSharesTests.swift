@@ -145,6 +145,19 @@ struct SavesInSharesTests {
     }
   }
 
+  @Test("Another owner's quota spares items from before the share")
+  func earlierItem() async throws {
+    try await Team.with { team in
+      try await team.filesystem.makeDirectory("/p/own", mode: 0o700, as: team.ann)
+      try await team.addItem("/p/own/thesis", by: team.ann)
+      _ = try await team.filesystem.rename(path("/p/own"), to: path("/p/team/own"), noReplace: true, team.ann)
+      try await team.put("/p/open", 1, by: team.ann)
+      try await team.limit("/ann", to: 14)
+      #expect(try await !Self.fits { try await team.put("/p/open", 6, by: team.bob) })
+      #expect(try await Self.fits { try await team.put("/p/open", 6, by: team.ann) })
+    }
+  }
+
   @Test("An append displaces a member's items in a share only while the member may write", arguments: [true, false])
   func append(mayWrite: Bool) async throws {
     try await Team.with { team in

@@ -125,8 +125,19 @@ struct EvictionPlanner: Sendable {
   private mutating func contents(of item: OldestTrashItems.Item) async -> [FileID: Names]? {
     var contents: [FileID: Names] = [:]
     let isDeletable = try? await self.collect(
-      item.entry, in: item.directory.fileID, item.writerAccess, into: &contents, depth: 0)
+      item.entry, in: item.directory.fileID, self.writerAccess(to: item), into: &contents, depth: 0)
     return isDeletable == true ? contents : nil
+  }
+
+  /// The writer's access in the directory of an item; nil if the item is closed to the writer.
+  private func writerAccess(to item: OldestTrashItems.Item) async -> PathAccess? {
+    guard let access = item.writerAccess, let writer = self.request.writer else { return nil }
+    let isOpen: Bool? = try? await self.filesystem.reading(item.directory, as: .principal(writer)) {
+      edit throws(FilesystemError) in
+      try await KeptAccess(self.filesystem, for: .principal(writer)).isOpen(
+        item.entry, in: item.directory, access, &edit)
+    }
+    return isOpen == true ? access : nil
   }
 
   /// Adds an entry with everything below it. Returns whether all of that may be deleted.
