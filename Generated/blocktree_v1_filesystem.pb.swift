@@ -82,7 +82,7 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
   /// Replaces the whole content, atomically at the end of the stream. If the stream breaks, the file stays as it was.
   /// Creates the file if it does not exist. The name then belongs to a new file with the owner, group, mode, access list
   /// and extended attributes of the old one. Other names of the old file keep the old content. Earlier releases do not
-  /// keep extended attributes.
+  /// keep extended attributes. In a shared folder, a member who replaces or empties a file becomes its owner.
   case replace // = 1
 
   /// Like REPLACE, but fails if the file exists.
