@@ -31,8 +31,10 @@ struct S3Tests {
       }
 
       head -c 6000000 /dev/urandom > large
-      "$rclone" copyto large :s3:photos/2026/large --s3-upload-cutoff 5M --s3-provider Rclone --s3-endpoint $url \
-        --s3-access-key-id blocktree --s3-secret-access-key the-secret
+      # If the upload hangs, the stacks of both rclones show whether they wait for the mount.
+      timeout --signal QUIT 600 "$rclone" copyto large :s3:photos/2026/large --s3-upload-cutoff 5M \
+        --s3-provider Rclone --s3-endpoint $url --s3-access-key-id blocktree --s3-secret-access-key the-secret ||
+        { grep '' /proc/$!/task/*/wchan; kill -QUIT $!; sleep 2; cat log; exit 1; } >&2
       btrpc cat /buckets/photos/2026/large | cmp - large
       echo elsewhere | btrpc put - /buckets/photos/2026/note
       test "$(signed --range 4- $url/photos/2026/note)" = where
