@@ -337,7 +337,8 @@ struct ShareConsentTests {
       try await ann.share("/p/team", "/bob")
       try await bob.remove("/p/team/f")
       try await ann.move(try #require(try await ann.kept(in: "/p/team")[2]), "/p/team/f")
-      #expect(try await bob.kept(in: "/p/team", of: "f").keys.sorted() == [3])
+      #expect(try await ann.kept(in: "/p/team", of: "f").keys.sorted() == [3])
+      #expect(try await bob.kept(in: "/p/team", of: "f").isEmpty, "Bob was not a member when it was kept")
     }
   }
 
