@@ -15,6 +15,7 @@ struct SavesInSharesTests {
   /// Ann manages `/p/team`, with the member Bob and her file `f`. All people may write `/p`. Sizes are in sectors.
   private struct Team {
     let filesystem: Filesystem
+    let domain: InProcessDomain
     let ann = Team.request("/ann")
     let bob = Team.request("/bob")
     let cy = Team.request("/cy")
@@ -30,7 +31,7 @@ struct SavesInSharesTests {
       try await InProcessDomain.withFilesystem { domain, filesystem in
         try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
         for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
-        let team = Team(filesystem: filesystem)
+        let team = Team(filesystem: filesystem, domain: domain)
         try await filesystem.makeDirectory("/p", mode: 0o777)
         var rule = AttributeChange()
         rule.trash = try TrashRule(keptSeconds: 86_400)
@@ -42,6 +43,15 @@ struct SavesInSharesTests {
       }
     }
 
+    func atGateway() async throws -> Team {
+      let (process, group) = (self.domain.process, try #require(self.filesystem.member))
+      let gateway = try await FilesystemParts(
+        gatewayTo: GatedVolume(base: group, gate: Gate(), caller: process.credential), signatures: group.signatures,
+        identity: process.credential, keys: process.keys, pool: self.domain.pool, home: nil,
+        volumes: InProcessVolumes(), neighbours: RemoteLookups(), now: presentTime)
+      return Team(filesystem: gateway.core, domain: self.domain)
+    }
+
     func admitBob(mayWrite: Bool) async throws {
       let bob = Share.Member(path("/bob"), mayWrite: mayWrite)
       _ = try await self.filesystem.parts.shares.change(path("/p/team"), .add([bob]), self.ann)
@@ -49,7 +59,11 @@ struct SavesInSharesTests {
 
     @discardableResult
     func put(_ name: String, _ size: Int, by request: OperationContext) async throws -> FileInfo {
-      try await self.filesystem.put(name, [UInt8](repeating: 1, count: size * 4_096), mode: 0o666, as: request)
+      var upload = try await self.filesystem.beginUpload(
+        path(name), mode: Mode(truncating: 0o666), mustBeNew: false, request)
+      upload.announcedByteCount = UInt64(size * 4_096)
+      try await upload.append([UInt8](repeating: 1, count: size * 4_096))
+      return try await upload.finish(modified: nil)
     }
 
     /// Replaces the file, or empties it if the size is 0.
@@ -98,6 +112,16 @@ struct SavesInSharesTests {
       let restored = try await team.filesystem.rename(
         path("/p/team/\(version.name)"), to: team.file, noReplace: false, exchanges: true, team.bob)
       #expect(restored.rules.owner == path("/bob") && !restored.readcapHolders.contains(path("/ann")))
+    }
+  }
+
+  @Test("A gateway changes the owner, too", arguments: [0, 1])
+  func gateway(size: Int) async throws {
+    try await Team.with { team in
+      _ = try await team.filesystem.grantPermission(
+        team.file, to: .principal(path("/ann")), .read, withKey: true, team.ann)
+      let saved = try await team.atGateway().save(size, by: team.bob)
+      #expect(saved.rules.owner == path("/bob") && saved.readcapHolders.isEmpty)
     }
   }
 

@@ -336,7 +336,7 @@ struct SpaceLimitTests {
       // Otherwise, many older files of other owners would hide those of the owner.
       var shortage = Shortage()
       shortage.set(.quota(.owner(path("/ann").bytes)), missing: 1)
-      var search = EvictionSearch(filesystem, for: shortage, writer: nil, timeout: .seconds(600))
+      var search = EvictionSearch(filesystem, for: shortage, writer: path("/bob"), timeout: .seconds(600))
       try await search.run()
       #expect(search.otherItems.oldest.compactMap { TrashName($0.entry.name)?.original.description } == ["own"])
       try await filesystem.put("/shared/new", Self.bytes(4), as: Self.ann)
