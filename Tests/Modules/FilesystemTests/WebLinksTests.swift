@@ -141,7 +141,7 @@ struct WebLinksTests {
     }
   }
 
-  @Test("a link follows each way of saving, and ends with a removal", arguments: [false, true], [false, true])
+  @Test("a link follows each way of saving, and ends with a removal", arguments: [(true, false), (false, true)])
   func saves(hasTrash: Bool, isFromEarlierRelease: Bool) async throws {
     try await InProcessDomain.withFilesystem { domain, first in
       let (member, clock) = (try #require(first.member), TestClock())
@@ -171,18 +171,13 @@ struct WebLinksTests {
       }
       for name in ["/t", "/t/d"] { try await files.makeDirectory(name) }
       try await files.parts.shares.change(path("/t"), .add([.init(path("/ann"), mayWrite: true)]), files.asOwner)
-      for name in ["/t/f", "/t/d/f", "/t/older"] { try await files.put(name, [1]) }
-      let made = try await link("/t/f")
-      // A process of an earlier release stores no lineage, so its save must count.
-      let saves = [
-        "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f d/aside,mv n f", "rm f,put f", "put n,rm f,mv n f",
-        "put n,swap n f,rm n", "put n,rm f,ln n f,rm n", "mv f away,wait f,mv away f", "put f,forget f", "put f",
-      ]
-      for save in saves {
-        for words in save.split(separator: ",").map({ $0.split(separator: " ") }) {
+      let content = [UInt8](repeating: 1, count: 20)
+      func run(_ steps: String) async throws {
+        for words in steps.split(separator: ",").map({ $0.split(separator: " ") }) {
           let names = words.dropFirst().map { "/t/\($0)" }
           switch words[0] {
-          case "put": try await files.put(names[0], Array(save.utf8), as: ann)
+          case "put": try await files.put(names[0], content, as: ann)
+          case "other": try await files.put(names[0], content)
           case "rm": try await remove(names[0])
           case "ln": _ = try await files.makeLink(path(names[0]), as: path(names[1]), ann)
           case "wait": clock.advance(seconds: 61)
@@ -196,18 +191,26 @@ struct WebLinksTests {
           default: try await move(names[0], names[1], exchanges: words[0] == "swap")
           }
         }
-        #expect(try await made.opens(in: files), "\(save)")
-        clock.advance(seconds: 61)
       }
-
-      try await remove("/t/f")
-      try await files.put("/t/f", [2])
-      #expect(try await !made.opens(in: files), "another person's file")
-      let next = try await link("/t/f")
-      try await remove("/t/f")
-      clock.advance(seconds: 61)
-      if isFromEarlierRelease { try await files.put("/t/f", [3], as: ann) } else { try await move("/t/older", "/t/f") }
-      #expect(try await !next.opens(in: files), "a later file")
+      try await run("other f,other f.a,other d/f")
+      let made = try await link("/t/f")
+      // "forget" imitates a process of an earlier release, which stores no lineage.
+      for save in [
+        "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f a.tmp,mv n f", "put n,swap n f,rm n",
+        "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put f,forget f", "put f",
+      ] {
+        try await run(save)
+        #expect(try await made.opens(in: files), "\(save)")
+      }
+      for end in [
+        "rm f.a,put f.a", "put n,rm f.a,mv n f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x,other f.a",
+        "mv f.a x,wait,put f.a", "mv f.a x,rm x,put f.a", "mv f.a x,put f.a,rm f.a,put f.a",
+      ] {
+        let made = try await link("/t/f.a")
+        #expect(try await made.opens(in: files))
+        try await run(end)
+        #expect(try await !made.opens(in: files), "\(end)")
+      }
       for (target, removed) in [("/t/f", "/t/f"), ("/t/d", "/t/d"), ("/t/d/f", "/t/d")] where hasTrash {
         let made = try await link(target)
         #expect(try await made.opens(in: files))

@@ -36,7 +36,7 @@ package final class Filesystem: Sendable {
   /// serve.
   let pendingCrossClusterInodes = CrossClusterInodeTable()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
-  let vacatedNames: VacatedNames = VacatedNames()
+  let savesInProgress: SavesInProgress = SavesInProgress()
   private let combiner: CommitCombiner = CommitCombiner()
   let pacing: CommitPacing = CommitPacing()
   let content: FileContentIO

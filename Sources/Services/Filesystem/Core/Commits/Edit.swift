@@ -77,7 +77,14 @@ struct Edit: Sendable {
 
   let filesystem: Filesystem
   /// The caller that the edit acts for. Set again for each request.
-  var caller: CallerIdentity { didSet { self.callers.insert(self.caller) } }
+  var caller: CallerIdentity {
+    didSet {
+      self.callers.insert(self.caller)
+      self.vacatedNames = []
+    }
+  }
+  /// The names that the present request has taken from files.
+  var vacatedNames: [VacatedName] = []
   /// All callers that the edit has acted for.
   private var callers: Set<CallerIdentity> = []
   private(set) var drafts: [FileID: RecordDraft] = [:]
@@ -212,13 +219,7 @@ struct Edit: Sendable {
     try await self.changeEntries(
       of: directory, list: { $0.insertUnchecked(entry) },
       tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
-    // This process's own work, such as a drain, keeps lineages.
-    guard let caller = self.actingFor, let draft = self.knownDraft(entry.fileID), var links = draft.currentLinks,
-      let lineage = self.filesystem.vacatedNames.lineage(
-        of: draft, named: entry.name, in: directory.fileID, by: caller, at: self.time)
-    else { return }
-    links.lineage = lineage.rawValue
-    self.put(draft.changing(links, actingFor: caller))
+    try await self.updateLineage(of: entry, in: directory)
   }
 
   /// Sets the key of an inode whose draft has a new key epoch.
@@ -231,11 +232,7 @@ struct Edit: Sendable {
   }
 
   mutating func removeEntry(_ name: PathComponent, in directory: InodeState) async throws(FilesystemError) {
-    if let caller = self.actingFor, let entry = try await self.entry(name, in: directory),
-      let draft = self.knownDraft(entry.fileID)
-    {
-      self.filesystem.vacatedNames.note(name, in: directory.fileID, of: draft, by: caller, at: self.time)
-    }
+    try await self.noteVacated(name, in: directory)
     try await self.changeEntries(
       of: directory, list: { $0.remove(name) }, tree: { tree throws(DirectoryTreeError) in try tree.remove(name) })
   }
