@@ -89,8 +89,9 @@ struct AccessCommandTests {
       run access $s/file; lacks /ann
       run access $s; lacks /ann
       btrpc mkdir /open && btrpc trash keep /open 1d
-      btrpc --profile bob put -m 0666 - $s/linked < local/file
+      btrpc --profile bob put - $s/linked < local/file
       btrpc ln $s/linked /open/name
+      run chmod 0666 $s/linked; has 'the mode counts'
       run access $s/linked; has 'another name'
       btrpc rm /open/name
       run access $s/linked; lacks 'another name'

@@ -73,6 +73,9 @@ package struct AccessAdvice: Sendable {
 
   package func afterModeChange(_ path: String) async -> [String] {
     await self.checking(path) { report in
+      if report.isShared, report.holders.contains(where: { $0.has(.otherName) }) {
+        return ["the mode counts for this file's names outside shared folders; see 'btrpc access'"]
+      }
       if report.isShared { return ["modes do not change access in a shared folder; see 'btrpc access'"] }
       if report.path == "/", report.anonymous.mayEnter {
         return ["anonymous callers can read every file that its mode and its directories leave open to others"]
