@@ -10,7 +10,8 @@ struct AccessPromises {
 
   /// Tries the rights of a random machine.
   func check(_ entry: SharedTree.Entry, in tree: SharedTree) async throws {
-    let (world, person) = (self.world, self.world.pick(ShareWorld.people))
+    let world = self.world
+    let person = world.pick(ShareWorld.people) { entry.isDirectory && entry.mayRemoveFiles($0) != entry.mayWrite($0) }
     let client = world.client(person)
     let machine = client.profile.path ?? person
     var (reads, writes) = (false, false)

@@ -35,7 +35,7 @@ struct ShareCommandSource {
       [.init(bob, world.pick([.discard, .put(0o600)]), home + "/a"), .init(bob, .share(with: [ann]), home)],
       [.init(ann, .link(as: link), share + "/a"), .init(ann, .discard, world.pick([link, share + "/a"]))],
       [
-        .init(bob, .mkdir(0o777), home + "/d"), .init(bob, .move(to: world.root + "/cat/d"), home + "/d"),
+        .init(cat, .chmod(0o777), world.root + "/cat"), .init(bob, .mkdir(0o777), world.root + "/cat/d"),
         .init(cat, .chmod(0o700), world.root + "/cat"),
       ],
       [

@@ -89,7 +89,7 @@ struct ShareEdgePromises {
     try await world.require(world.reads(entry, client), .leaving, "the mover cannot read \(entry.path)")
     try await world.require(world.writes(entry, client), .leaving, "the mover cannot write \(entry.path)")
     if top.isDirectory {
-      let isAutomatic = top.info.share == FolderShare(manager: step.person, members: [])
+      let isAutomatic = top.info.share?.manager == step.person && top.info.share?.members == []
       try world.require(isAutomatic, .leaving, "\(top.path) is not a share of the mover alone")
       try world.require(entry.info.owner == former.info.owner, .leaving, "\(entry.path) has another owner")
     } else {
