@@ -24,10 +24,10 @@ struct SharedTree {
 
     func mayRead(_ person: String) -> Bool { self.mayRead(person, on: nil) }
 
-    /// Also counts the keys of one of the person's devices.
+    /// Also counts the keys of one of the person's devices. A login uses no keys.
     func mayRead(_ person: String, on device: String?) -> Bool {
       self.gives(4, to: person) || person == ShareWorld.rootOwner
-        || self.info.readcaps.contains { $0 == person || $0 == device }
+        || device != person + "@web" && self.info.readcaps.contains { $0 == person || $0 == device }
           && (self.share == nil || person != self.info.owner)
     }
 
@@ -37,8 +37,10 @@ struct SharedTree {
       return self.gives(3, to: person) && self.passers.contains(person)
     }
 
+    /// A device can hold a key, but its entry in an access list has no effect.
     func hasGrantOrKey(for person: String) -> Bool {
-      (self.info.access.map(\.path) + self.info.readcaps).contains { Self.covers($0, person) }
+      let grantees = self.info.access.map(\.path).filter { !$0.contains("@") }
+      return (grantees + self.info.readcaps).contains { Self.covers($0, person) }
     }
 
     /// Whether a path names the person, one of the person's devices, or one of the person's groups.
