@@ -289,9 +289,9 @@ struct ShareConsentTests {
     }
   }
 
-  @Test("A member takes a nested share out only if it can bring it back")
+  @Test("A nested share does not strand other people's files outside their share")
   func nestedShareLeaves() async throws {
-    try await self.with { ann, bob, _, _ in
+    try await self.with { ann, bob, owner, _ in
       try await ann.mkdir("/p/team/d", "/p/team/d/inner")
       let share = try await ann.share("/p/team/d/inner", "/cy").info.share
       await expectRefusal(.sharedFolder(file: "d/inner")) { try await bob.move("/p/team/d", "/p/d") }
@@ -299,6 +299,9 @@ struct ShareConsentTests {
       try await bob.move("/p/team/d", "/p/d")
       try await bob.move("/p/d", "/p/team/d")
       #expect(try await ann.change("/p/team/d/inner", .remove([path("/bob")])).info.share == share)
+      try await owner.change("/p/team/d/inner", .appoint(path("/bob")))
+      await expectRefusal(.sharedFolder(file: "d/inner")) { try await bob.move("/p/team/d", "/p/d") }
+      try await bob.move("/p/team/d/inner", "/p/inner")
     }
   }
 

@@ -34,6 +34,8 @@ struct SharedFolderWorkTests {
     trap 'kill $mount' EXIT
     until mountpoint -q all; do kill -0 $mount; sleep 0.02; done
     refused mv all/tree all/site/tree
+    btrpc mkdir $team/{own,mixed}; ann put -m 0644 work/plain $team/mixed/file; btrpc mkdir -m 0700 /site/private
+    mv all$team/own all/site; refused mv all$team/mixed all/site; mv all$team/mixed all/site/private
     btrpc umount all; wait $mount; trap - EXIT
     grep -q "Use 'btrpc mv'" log
     btrpc mv /tree /site

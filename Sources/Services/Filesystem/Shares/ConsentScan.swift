@@ -127,6 +127,8 @@ final class ConsentScan: Sendable {
     var entered: Set<FileID> = []
     // The directories in which files have names, each with the label of one such file.
     var linkedFrom: [FileID: String?] = [:]
+    // A shared folder that the caller may take out, but not bring back.
+    var oneWayFolder: Visit?
     var room: Int = core.member == nil ? Self.entriesAtGatewayMax : Self.entriesMax
     if !isRestricted, start.crossing.to != nil { room = Self.entriesInSearchMax }
     while var visit = waiting.popLast() {
@@ -136,6 +138,11 @@ final class ConsentScan: Sendable {
       if let share = attributes.share, record.fileID != start.directory.fileID,
         visit.isProtected ? true : try !Self.enter(share, &visit, mover, &effect)
       {
+        if isRestricted, !visit.isProtected,
+          !ShareCrossing(from: nil, to: start.crossing.from).allows(share, by: caller)
+        {
+          oneWayFolder = visit
+        }
         effect.readers = nil
         continue
       }
@@ -183,6 +190,8 @@ final class ConsentScan: Sendable {
     if let outside = linkedFrom.first(where: { !entered.contains($0.key) }) {
       throw .shareRefused(.otherNames(file: outside.value))
     }
+    // That folder would keep the other people's files from returning.
+    if let oneWayFolder, effect.automaticShare != nil { throw .shareRefused(.sharedFolder(file: oneWayFolder.label)) }
     edit.conditions = conditions
     return effect
   }

@@ -99,19 +99,8 @@ package struct ClientTree: DomainTree, PreparedFileTree {
           .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
       }
     } catch let error as BlocktreeError where MountErrno(error).errorNumber == EXDEV {
-      // The program would copy the tree instead, without its shares.
-      guard try await self.containsSharedFolder(path) else { throw error }
-      throw BlocktreeError(
-        code: .failedPrecondition, reason: .shareRefused,
-        message: "This move needs a copy, which would lose a folder's share. Use 'btrpc mv'.")
-    }
-  }
-
-  private func containsSharedFolder(_ path: PathAndFileID) async throws -> Bool {
-    let info: FileInfo = try await self.client.at(path).stat(path.description, followsLink: false)
-    guard info.type == .directory, info.share == nil, info.directoryCount != 0 else { return info.share != nil }
-    return try await self.client.shares().folders.contains {
-      (try? TreePath(parsing: $0.path)).map(path.path.isSameOrAncestor) ?? false
+      try await MoveByCopy(client: self.client, source: path, target: newPath.path).requireHarmless()
+      throw error
     }
   }
 
