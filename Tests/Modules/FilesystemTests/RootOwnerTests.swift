@@ -63,6 +63,8 @@ struct RootOwnerTests {
       let (first, second) = (try lost.principal(.user, "/boss"), try new.principal(.user, "/boss", serial: 2))
       await #expect(throws: FilesystemError.permissionDenied) { try await recover(first, by: lost.key) }
       await #expect(throws: FilesystemError.permissionDenied) { try await recover(first, signing: []) }
+      let overProcess = try new.principal(.user, "\(filesystem.identity.path)", serial: 2)
+      await #expect(throws: FilesystemError.alreadyExists) { try await recover(overProcess) }
       for owner in [first, second, second] { try await recover(owner) }
       await #expect(throws: FilesystemError.credentialNotNewer(than: 2)) { try await recover(first) }
 

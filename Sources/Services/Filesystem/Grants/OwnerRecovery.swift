@@ -26,6 +26,7 @@ struct OwnerRecovery: Sendable {
     else { throw .invalid(field: "credential") }
     let path: TreePath = file.credential.path
     guard member.roles.isAuthoritativeForCredential(path) else { throw .crossGeneration }
+    guard member.credentials.entry(path)?.credential.isForPerson ?? true else { throw .alreadyExists }
     if member.credentials.confirms(file.credential) { return }
     _ = try await self.credentials.addCredential(
       bytes, OperationContext(caller: .principal(path)), refusesFormerPath: false, mustBeNew: false, becomesOwner: true)
