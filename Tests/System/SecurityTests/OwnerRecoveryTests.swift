@@ -8,6 +8,21 @@ import Testing
 
 @Suite("The recovery of the owner", .timeLimit(.minutes(10)))
 struct OwnerRecoveryTests {
+  @Test("a site keeps the credential of a person who has just got the root directory")
+  func ownerAtSite() async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await withClient(Profile(contentsOf: cluster.profileDirectory)) { owner in
+        try await owner.makeDirectory("/site")
+        try await cluster.add(to: "/site")
+        try await owner.makeDirectory("/site/people")
+        _ = try await cluster.addUser("/site/people/ida")
+        try await owner.setAttributes("/", AttributeChanges(owner: "/site/people/ida"))
+        let error = await #expect(throws: BlocktreeError.self) { try await owner.removeCredential("/site/people/ida") }
+        #expect(error?.reason?.rawValue == "LAST_OWNER")
+      }
+    }
+  }
+
   @Test("the root key and an address make a new owner, and lock out only the former one")
   func recovery() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Support
 internal import Trust
 
 extension KeyRotation {
@@ -26,6 +27,10 @@ extension KeyRotation {
     by successor: AgreementPublicKey? = nil, keysOnly: Bool = false, _ remove: () async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
     let member = try await self.core.requireMember()
+    // The person may have just got the root directory. A disconnected site must still be able to lock people out.
+    if file?.isForPerson == true, !self.core.home.path.isRoot {
+      try? await withTimeout(.seconds(2)) { try await self.core.refreshAncestors() }
+    }
     // The cluster that stores the file records its removal. This cluster must do so, too, because it may store the next
     // credential for this path. Only the leader can.
     var former: FormerCredential?

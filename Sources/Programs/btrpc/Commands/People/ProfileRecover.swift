@@ -48,6 +48,9 @@ struct ProfileRecover: AsyncParsableCommand {
         try await recovery.run(as: self.owner?.text, into: self.directory, $0)
       }
     } catch let error as BlocktreeError {
+      if error.reason == .crossGeneration {
+        throw CommandFailure("a site stores the owner's credential; name a path directly in / with --owner")
+      }
       CommandOutput.printNote(Self.advice(after: error))
       throw error
     }

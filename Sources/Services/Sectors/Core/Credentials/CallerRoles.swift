@@ -14,8 +14,6 @@ package final class CallerRoles: Sendable {
   private let ownCredential: VerifiedCredential
   /// For a delegated cluster: the owners of the home and the root directory, as far as known.
   private let homeAndRootOwners: Mutex<Set<TreePath>> = Mutex([])
-  /// For a delegated cluster: the owner of the root directory, as last reported.
-  let reportedRootOwner: Mutex<TreePath?> = Mutex(nil)
 
   init(
     log: ClusterLog, credentials: CredentialIndex, remotePrincipals: RemotePrincipals, ownCredential: VerifiedCredential
@@ -145,7 +143,6 @@ package final class CallerRoles: Sendable {
       self.credentials.keepOnlyCopies()
     }
     self.homeAndRootOwners.withLock { $0 = Set([home.rules.owner, root?.rules.owner].compactMap { $0 }) }
-    if let root { self.reportedRootOwner.withLock { $0 = root.rules.owner } }
   }
 
   /// Whether a process is a filesystem service above the directory that this cluster serves, and not one of its own.

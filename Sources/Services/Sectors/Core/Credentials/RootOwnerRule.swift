@@ -20,7 +20,8 @@ struct RootOwnerRule {
     let new: InodeRecord? = self.commit.records.first { $0.fileID == .rootDirectory }
     if lost.isEmpty, new == nil { return [:] }
     guard self.cluster.generation == .root else {
-      if let owner = self.cluster.roles.reportedRootOwner.withLock({ $0 }), lost.contains(owner) { throw .lastOwner }
+      let above: [AttributesPart]? = await self.cluster.ancestorAttributes.withLock({ $0 })?()
+      if let owner = above?.first?.rules.owner, lost.contains(owner) { throw .lastOwner }
       return [:]
     }
     guard let old = try await self.stored(.rootDirectory) else { return [:] }
