@@ -42,6 +42,8 @@ struct DrainFactsTests {
     "version": { $0.version = 9 },
     "explicitTimeContentVersion": { $0.explicitTimeContentVersion = 9 },
     "actingFor": { $0.actingFor = .root },
+    // Only the root directory has one, and it is never copied.
+    "soleAuthority": { $0.soleAuthority = Digest32(sha256: [1]) },
   ]
 
   private func isSame(after change: (inout AttributesPart) -> Void) -> Bool {

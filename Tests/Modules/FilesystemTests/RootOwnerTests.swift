@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Foundation
 import Inodes
 import SectorStore
 import Sectors
@@ -78,6 +79,12 @@ struct RootOwnerTests {
         }
       }
       _ = try await filesystem.addCredential(bob.bytes, asBoss)
+
+      let past = Validity(notBefore: .now - 200, notAfter: .now - 100)
+      try await filesystem.parts.credentials.own.storeRenewal(
+        new.principal(.user, "/boss", keys: second.keys, validity: past).credential)
+      #expect(try !filesystem.isConfirmed(lost.principal(.user, "/boss", keys: second.keys).credential))
+      #expect(filesystem.isConfirmed(second.credential))
     }
   }
 }

@@ -32,7 +32,7 @@ struct OwnerRecoveryTests {
       let recovery = try OwnerProfileRecovery(rootKey: cluster.directory(0).rootKey, addressesFrom: directory)
       let address = try #require(cluster.knownAddress(of: 0))
       try await withClient(recovery.profile.starting(from: [address])) { client in
-        await #expect(throws: BlocktreeError.self) { try await recovery.run(as: "/note", into: directory, client) }
+        await #expect(throws: BlocktreeError.self) { try await recovery.run(as: "/ann", into: directory, client) }
         _ = try await recovery.run(as: nil, into: directory, client)
       }
       await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }

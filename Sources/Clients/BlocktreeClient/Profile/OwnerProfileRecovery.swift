@@ -30,8 +30,9 @@ package struct OwnerProfileRecovery: Sendable {
   ///
   /// - Parameters:
   ///   - path: the new owner; nil for the present one.
+  ///   - replaces: whether to replace another person than the present owner.
   ///   - client: a client with ``profile``.
-  package func run(as path: String?, into directory: String, _ client: Client) async throws -> (
+  package func run(as path: String?, replaces: Bool = false, into directory: String, _ client: Client) async throws -> (
     owner: String, formerOwner: String
   ) {
     let (domain, reached) = try await self.send([], client)
@@ -47,6 +48,7 @@ package struct OwnerProfileRecovery: Sendable {
         .user, at: owner, request: CredentialRequest(keys: keys, issuedAtMilliseconds: now), services: [],
         validity: authority.validity(from: .now), serial: serial, issuedAtMilliseconds: now)
     }
+    let mustBeNew: Bool = !replaces && owner.bytes != Array(domain.rootOwner.utf8)
     let file: CredentialFile = try credential(serial: now)
     let processes: [Profile.Process] = Profile.mergedProcesses(
       [reached], domain.joinPackage.startFrom.map { Profile.Process(path: $0.path, addresses: $0.addresses) })
@@ -57,9 +59,9 @@ package struct OwnerProfileRecovery: Sendable {
         dns: client.profile.domainDNSName)
     }
     do {
-      do { _ = try await self.send(file.bytes, client) } catch let error as BlocktreeError {
+      do { _ = try await self.send(file.bytes, mustBeNew: mustBeNew, client) } catch let error as BlocktreeError {
         guard let serial = error.retrySerial(after: now) else { throw error }
-        _ = try await self.send(try credential(serial: serial).bytes, client)
+        _ = try await self.send(try credential(serial: serial).bytes, mustBeNew: mustBeNew, client)
       }
     } catch let error as BlocktreeError where Self.isRefusal(error) {
       try? await LocalFile.onThread { try Profile.discardRefusedProfile(at: directory) }
@@ -73,11 +75,12 @@ package struct OwnerProfileRecovery: Sendable {
     [.invalidArgument, .alreadyExists, .notFound, .failedPrecondition].contains(error.code)
   }
 
-  private func send(_ credential: [UInt8], _ client: Client) async throws -> (
+  private func send(_ credential: [UInt8], mustBeNew: Bool = false, _ client: Client) async throws -> (
     Blocktree_V1_AddCredentialResponse, Profile.Process
   ) {
     let request: Blocktree_V1_AddCredentialRequest = try .with {
       $0.credential = Data(credential)
+      $0.mustBeNew = mustBeNew
       $0.rootSignature = Data(try self.root.key.sign(Digest32(sha256: credential), purpose: .ownerRecovery).bytes)
     }
     return try await client.core.performRouted("/", timeout: client.timeout, isMutation: true) { attempt in

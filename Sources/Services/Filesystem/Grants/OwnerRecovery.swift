@@ -20,7 +20,7 @@ struct OwnerRecovery: Sendable {
 
   /// Stores the credential and makes it the owner, in one commit. Idempotent. A recorded request cannot undo a later
   /// change, because its credential's serial is refused then.
-  func recover(_ bytes: [UInt8], signature: [UInt8]) async throws(FilesystemError) {
+  func recover(_ bytes: [UInt8], signature: [UInt8], mustBeNew: Bool = false) async throws(FilesystemError) {
     let member: SectorCluster = try await self.requireRootSignature(signature, of: bytes)
     guard let file = try? CredentialFile(bytes: bytes).verifyAsOfIssue(with: member.verifier), file.credential.isPerson
     else { throw .invalid(field: "credential") }
@@ -29,7 +29,8 @@ struct OwnerRecovery: Sendable {
     guard member.credentials.entry(path)?.credential.isForPerson ?? true else { throw .alreadyExists }
     if member.credentials.confirms(file.credential) { return }
     _ = try await self.credentials.addCredential(
-      bytes, OperationContext(caller: .principal(path)), refusesFormerPath: false, mustBeNew: false, becomesOwner: true)
+      bytes, OperationContext(caller: .principal(path)), refusesFormerPath: false, mustBeNew: mustBeNew,
+      becomesOwner: true)
   }
 
   /// Gives a person the root directory and its key, and retires all authorities but the person's issuer.

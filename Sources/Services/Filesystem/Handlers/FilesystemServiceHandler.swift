@@ -132,7 +132,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       if request.credential.isEmpty {
         response.rootOwner = try await recovery.owner(signature: Array(request.rootSignature)).description
       } else {
-        try await recovery.recover(Array(request.credential), signature: Array(request.rootSignature))
+        try await recovery.recover(
+          Array(request.credential), signature: Array(request.rootSignature), mustBeNew: request.mustBeNew)
       }
     }
     self.addStartingProcesses(to: &response.joinPackage)

@@ -207,6 +207,9 @@ extension SectorCluster {
         self.credentials.noteDamage(of: file)
       }
     }
+    if self.generation == .root, let root = try? await self.log.possiblyStaleRecord(.rootDirectory) {
+      self.credentials.noteSoleAuthority(isInitial: true) { root.attributes.part.soleAuthority }
+    }
     self.credentials.finishLoading()
   }
 
@@ -217,6 +220,11 @@ extension SectorCluster {
       for change in entry.records {
         switch change {
         case .put(let stored):
+          if FileID(generation: self.generation, inode: InodeNumber(stored.inode)) == .rootDirectory {
+            self.credentials.noteSoleAuthority {
+              try? InodeRecord(serialized: stored.bytes).attributes.part.soleAuthority
+            }
+          }
           guard stored.flags.contains(.credential), let record = try? InodeRecord(serialized: stored.bytes) else {
             continue
           }

@@ -190,8 +190,10 @@ struct ProfileRenew: AsyncParsableCommand {
       }
     } catch let error as BlocktreeError where ["RETIRED_AUTHORITY", "EXPIRED"].contains(error.metadata["detail"]) {
       CommandOutput.printNote(
-        "this renewal does not extend the person's devices, because an authority has ended; "
+        "the domain has not recorded this renewal, because an authority has ended; "
           + "use 'btrpc user add --replace --request' with the owner's present profile")
+    } catch let error as BlocktreeError where error.reason == .credentialRefused {
+      CommandOutput.printNote("the domain refuses this profile: it was removed, or the authority was retired")
     } catch {
       // The domain also learns of the renewal from the person's next connection.
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trees
@@ -26,9 +27,12 @@ struct ProfileRecover: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The path of the new owner; a person there is replaced (default: the present owner of /).", valueName: "path"),
+      "The path of the new owner (default: the present owner of /).", valueName: "path"),
     transform: RemotePath.parse)
   var owner: RemotePath?
+
+  @Flag(help: "Replace the person at the path of --owner, and lock that person's profile and devices out.")
+  var replace: Bool = false
 
   @Argument(help: "A new directory for the profile.", completion: .directory)
   var directory: String
@@ -45,7 +49,7 @@ struct ProfileRecover: AsyncParsableCommand {
     let result: (owner: String, formerOwner: String)
     do {
       result = try await withClient(profile, configuration: self.options.clientConfiguration) {
-        try await recovery.run(as: self.owner?.text, into: self.directory, $0)
+        try await recovery.run(as: self.owner?.text, replaces: self.replace, into: self.directory, $0)
       }
     } catch let error as BlocktreeError {
       if error.reason == .crossGeneration {
@@ -55,14 +59,31 @@ struct ProfileRecover: AsyncParsableCommand {
       throw error
     }
     try IssueOptions.report(result.owner, profile: self.directory, json: self.options.json)
-    CommandOutput.printNote(
-      result.owner == result.formerOwner
-        ? "the former profile, devices and logins of \(result.owner) are locked out"
-        : "\(result.formerOwner) no longer owns /, but is not locked out; for that, use 'btrpc user remove'")
+    if result.owner == result.formerOwner || self.replace {
+      CommandOutput.printNote("the former profile, devices and logins of \(result.owner) are locked out")
+      try await self.replaceCutOffKeys(of: result.owner)
+    }
+    if result.owner != result.formerOwner {
+      CommandOutput.printNote(
+        "\(result.formerOwner) no longer owns /, but is not locked out; for that, use 'btrpc user remove', after "
+          + "'btrpc chown' of its directory if you may not write there")
+    }
     CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc process list' and 'btrpc access /'")
   }
 
+  private func replaceCutOffKeys(of owner: String) async throws {
+    let profile: Profile = try Profile(contentsOf: self.directory)
+    let problems: [String] = try await withClient(profile, configuration: self.options.clientConfiguration) {
+      await CutOffKeyReplacement(of: owner, $0).run()
+    }
+    if problems.isEmpty { return }
+    for problem in problems { CommandOutput.printNote(problem) }
+    CommandOutput.printNote(
+      "cut-off directories at these paths may still use a lost key; run 'btrpc revoke' and 'btrpc grant --key' there")
+  }
+
   private static func advice(after error: BlocktreeError) -> String {
+    if error.code == .alreadyExists { return "name a free path with --owner, or replace a person there with --replace" }
     if error.code == .permissionDenied { return "this needs the address of a member of /, with this release or later" }
     return OwnerProfileRecovery.isRefusal(error)
       ? "if the owner's path cannot be used, name a new one directly in / with --owner"

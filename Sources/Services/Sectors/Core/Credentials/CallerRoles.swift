@@ -143,6 +143,7 @@ package final class CallerRoles: Sendable {
       self.credentials.keepOnlyCopies()
     }
     self.homeAndRootOwners.withLock { $0 = Set([home.rules.owner, root?.rules.owner].compactMap { $0 }) }
+    if let root { self.credentials.noteSoleAuthority { root.soleAuthority } }
   }
 
   /// Whether a process is a filesystem service above the directory that this cluster serves, and not one of its own.

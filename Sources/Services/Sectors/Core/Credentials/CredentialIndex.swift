@@ -25,6 +25,7 @@ package final class CredentialIndex: Sendable {
     package let credential: CredentialFile
     package let device: DeviceClaim?
     let notAfter: Date
+    let isPerson: Bool
 
     package init(fileID: FileID, directory: FileID?, credential: CredentialFile) {
       self.fileID = fileID
@@ -32,6 +33,7 @@ package final class CredentialIndex: Sendable {
       self.credential = credential
       self.device = credential.device
       self.notAfter = credential.notAfter
+      self.isPerson = credential.isForPerson
     }
 
     package var path: TreePath { self.credential.claims.domainPath.path }
@@ -69,8 +71,10 @@ package final class CredentialIndex: Sendable {
     var formerRevision: UInt64 = 0
     /// Increases with each change that may affect ``entry(_:)``.
     var revision: UInt64 = 0
-    /// Certificates that people with devices have shown, and that end later than their stored ones.
+    /// Certificates that people have shown, and that end later than their stored ones.
     var renewals: [TreePath: VerifiedCredential] = [:]
+    /// The root directory's `soleAuthority`. Lazy, because that record changes often and is rarely needed.
+    var soleAuthority: (@Sendable () -> Digest32?)?
 
     func entry(_ path: TreePath) -> Entry? {
       guard let entry = self.copies[path] ?? self.byPath[path], !self.former.contains(entry.credential.claims) else {
@@ -177,28 +181,41 @@ package final class CredentialIndex: Sendable {
 
   func noteDamage(of file: FileID) { self.state.withLock { $0.damaged.append(file) } }
 
-  /// Whether the principal's credential file is in the tree with this key, and a device's person has not expired.
+  /// Whether the principal's credential file is in the tree with this key, and its person has not expired.
   package func confirms(_ credential: VerifiedCredential) -> Bool {
     guard let entry = self.entry(credential.path) else { return false }
     return entry.credential.claims.keyID == credential.keyID && credential.actsAs(entry.device)
-      && (entry.device == nil || !self.hasExpiredPerson(credential.path))
+      && !self.hasExpiredPerson(entry, shownBy: credential.authorityKeyIDs)
   }
 
-  /// Whether a path has a device whose person's stored certificate has expired. It keeps its entry for a renewal.
-  package func hasExpiredPerson(_ path: TreePath) -> Bool {
-    let end: Date? = self.state.withLock { state in
-      state.entry(path)?.device.flatMap { state.entry($0.person)?.notAfter }
-    }
-    return end.map { $0.timeIntervalSince1970 < Double(self.now()) / 1e9 } ?? false
+  /// Whether a path has no access because its person's stored certificate has expired. Its entry stays for a renewal.
+  ///
+  /// That ends a device. The person may hold a renewed certificate, unless a retired authority could have signed it.
+  ///
+  /// - Parameter authorities: the key ids above the certificate that the caller has shown, the root's last.
+  package func hasExpiredPerson(_ path: TreePath, shownBy authorities: [Digest32] = []) -> Bool {
+    self.entry(path).map { self.hasExpiredPerson($0, shownBy: authorities) } ?? false
   }
 
-  /// Keeps a caller's certificate for ``takeRenewals()`` if it extends the time of the caller's devices.
+  private func hasExpiredPerson(_ entry: Entry, shownBy authorities: [Digest32]) -> Bool {
+    let end: Date = entry.device.flatMap { self.entry($0.person)?.notAfter } ?? entry.notAfter
+    guard end.timeIntervalSince1970 < Double(self.now()) / 1e9 else { return false }
+    if entry.device != nil { return true }
+    guard entry.isPerson, let sole = self.state.withLock({ $0.soleAuthority })?() else { return false }
+    return authorities.count != 1 && !authorities.contains(sole)
+  }
+
+  /// - Parameter isInitial: whether the value comes from the store, and must not replace one from the log.
+  func noteSoleAuthority(isInitial: Bool = false, _ read: @escaping @Sendable () -> Digest32?) {
+    self.state.withLock { if !isInitial || $0.soleAuthority == nil { $0.soleAuthority = read } }
+  }
+
+  /// Keeps a caller's certificate for ``takeRenewals()`` if it ends later than the stored one.
   package func noteCertificate(_ credential: VerifiedCredential) {
     guard credential.isPerson else { return }
     self.state.withLock { state in
       guard let entry = state.entry(credential.path), entry.credential.claims.keyID == credential.keyID,
-        entry.notAfter < credential.notAfter,
-        [state.byPath.values, state.copies.values].joined().contains(where: { $0.device?.person == credential.path })
+        entry.notAfter < credential.notAfter
       else { return }
       state.renewals[credential.path] = credential
     }
