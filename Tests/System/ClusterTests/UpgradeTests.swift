@@ -177,6 +177,13 @@ struct UpgradeTests {
       }
       try await Self.exchange(2, of: cluster, by: .present)
       try await cluster.settle()
+      cluster.use(former)
+      let gateway = try await cluster.addGateway()
+      cluster.use(.present)
+      try await eventuallyRefused("a gateway is too old", { $0.metadata["processes"] == cluster.path(of: gateway) }) {
+        try await cluster.withClient { _ = try await $0.cluster.raiseFormatLevel() }
+      }
+      try await cluster.stop(gateway)
       #expect(try await cluster.withClient { try await $0.cluster.raiseFormatLevel() } == 4)
       // The answer needs only a majority. A leader has applied the whole log, so its store has the new level.
       try await cluster.transferLeadership(to: 2)

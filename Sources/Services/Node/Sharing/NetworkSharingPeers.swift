@@ -57,8 +57,13 @@ struct NetworkSharingPeers: SharingPeers {
     throw .sharingRefused(SharingRefusal(cause, directory: cluster.path, processes: members.map(\.path)))
   }
 
-  func requireSupport(by process: KnownProcess, within timeout: Duration) async throws(SectorError) {
-    let announced: Capabilities? = await withTaskGroup(of: Capabilities?.self) { tasks in
+  func ignoresFrozenItems(_ process: KnownProcess, within timeout: Duration) async -> Bool {
+    await self.capabilities(of: process, within: timeout)?.contains(.frozenItems) == false
+  }
+
+  /// Nil if the process does not answer.
+  private func capabilities(of process: KnownProcess, within timeout: Duration) async -> Capabilities? {
+    await withTaskGroup(of: Capabilities?.self) { tasks in
       for address in process.addresses {
         tasks.addTask {
           try? await withTimeout(timeout) {
@@ -70,6 +75,10 @@ struct NetworkSharingPeers: SharingPeers {
       for await case let capabilities? in tasks { return capabilities }
       return nil
     }
+  }
+
+  func requireSupport(by process: KnownProcess, within timeout: Duration) async throws(SectorError) {
+    let announced: Capabilities? = await self.capabilities(of: process, within: timeout)
     if announced?.contains(.sharing) == true { return }
     throw .sharingRefused(
       SharingRefusal(

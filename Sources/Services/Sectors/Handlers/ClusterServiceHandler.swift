@@ -92,6 +92,10 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     let wanted = request.level == 0 ? .newest : FormatLevel(rawValue: request.level)
     // This release does not know the level.
     guard let wanted else { throw FormatLevelError.tooOld([self.cluster.memberPath]) }
+    if wanted >= .frozenItems, self.cluster.formatLevel < .frozenItems {
+      let gateways: [TreePath] = await self.cluster.sharing.gatewaysIgnoringFrozenItems()
+      guard gateways.isEmpty else { throw FormatLevelError.tooOld(gateways) }
+    }
     let level = try await self.cluster.formatLevels.raiseFormatLevel(to: wanted, ask: self.askFormatLevel)
     return .with { $0.level = level.rawValue }
   }

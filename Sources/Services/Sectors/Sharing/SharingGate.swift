@@ -15,6 +15,8 @@ package protocol SharingPeers: Sendable {
     async throws(SectorError)
   /// Requires that a process runs, and knows shared folders and devices.
   func requireSupport(by process: KnownProcess, within timeout: Duration) async throws(SectorError)
+  /// Whether a process answers, and does not know frozen items.
+  func ignoresFrozenItems(_ process: KnownProcess, within timeout: Duration) async -> Bool
 }
 
 /// Keeps shared folders and devices away from earlier releases, which would ignore a share, drop it from its record,
@@ -56,6 +58,23 @@ package final class SharingGate: Sendable {
         || record.attributes.part.type == .credential && (try? CredentialFile(bytes: record.credential))?.device != nil
     }
     if needsSharing { try await self.perform(.enable, within: Self.timeout) }
+  }
+
+  /// The running gateways of this cluster that would open closed items in the trash, and write frozen ones.
+  func gatewaysIgnoringFrozenItems() async -> [TreePath] {
+    guard let peers = self.peers.withLock({ $0 }) else { return [] }
+    let gateways: [KnownProcess] = self.credentials.all.map(\.process).filter {
+      $0.hosts(.filesystem) && !$0.hosts(.sector) && self.log.home.path.isAncestor(of: $0.path)
+    }
+    return await withTaskGroup(of: TreePath?.self) { tasks in
+      var found: [TreePath] = []
+      for (number, gateway) in gateways.enumerated() {
+        if number >= Self.concurrentCallsMax, case let path?? = await tasks.next() { found.append(path) }
+        tasks.addTask { await peers.ignoresFrozenItems(gateway, within: Self.timeout / 4) ? gateway.path : nil }
+      }
+      for await case let path? in tasks { found.append(path) }
+      return found
+    }
   }
 
   /// Stores that the domain allows sharing. This member must lead.
