@@ -21,7 +21,11 @@ package struct FilesystemParts: Sendable {
   package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks) }
   var keys: KeyRotation { KeyRotation(core: self.core, tasks: self.tasks) }
   package var grants: Grants { Grants(core: self.core, keys: self.keys, tasks: self.tasks, versions: self.versions) }
-  package var shares: Shares { Shares(core: self.core) }
+  package var shares: Shares {
+    Shares(core: self.core) { place throws(FilesystemError) in
+      try await KeptProtection(ledger: self.trashLedger).addNotes(at: place)
+    }
+  }
   package var credentials: CredentialFiles { CredentialFiles(core: self.core, keys: self.keys) }
   package var drains: Drains {
     Drains(core: self.core, tasks: self.tasks, trashLedger: self.trashLedger, queue: self.state.drains)

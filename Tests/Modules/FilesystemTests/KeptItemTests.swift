@@ -21,9 +21,9 @@ private struct Keeper: Sendable {
     self.request.replacementTrashPolicy = .filesAndEmptyDirectories
   }
 
-  func keepTrash(in directory: String) async throws {
+  func keepTrash(in directory: String, seconds: UInt32 = 86_400) async throws {
     var rule = AttributeChange()
-    rule.trash = try TrashRule(keptSeconds: 86_400)
+    rule.trash = try TrashRule(keptSeconds: seconds)
     _ = try await self.filesystem.setAttributes(path(directory), follow: true, rule, self.request)
   }
 
@@ -77,6 +77,25 @@ private struct Keeper: Sendable {
     try await self.filesystem.resolveExistingFile(path(file), for: self.request.caller, follow: false).known.record
   }
 
+  func times(_ directory: String) async throws -> [UInt32?] {
+    try await self.filesystem.list(
+      path(directory), after: [], count: 100, withInfo: false, inTrash: true, for: self.request.caller
+    ).entries.map(\.trash?.keptSeconds)
+  }
+
+  /// Makes the items look like those of an earlier release.
+  func dropNotes(below directory: String) async throws {
+    let place = try await self.filesystem.resolvedPath(of: path(directory), for: self.request.caller, follow: false)
+    var count = 0
+    try await KeptWalk(ledger: self.filesystem.parts.trashLedger).visit(place) { batch throws(FilesystemError) in
+      count += batch.items.count
+      try await batch.change(batch.items) { entry, edit throws(FilesystemError) in
+        try await edit.setExtendedAttributes(ExtendedAttributes(), of: entry)
+      }
+    }
+    #expect(count > 0)
+  }
+
   func isFrozen(_ file: String) async throws -> Bool { try await self.record(file).links.part.isFrozen }
 
   func expectClosed(_ item: String, sourceLocation: SourceLocation = #_sourceLocation) async {
@@ -125,6 +144,68 @@ struct KeptItemTests {
       try await ann.move(diary, "/p/d/diary")
       #expect(try await bob.read("/p/d/diary") == [1])
       #expect(try await ann.record("/p/d/diary").attributes.part.extendedAttributes == [])
+    }
+  }
+
+  @Test("Items of an earlier release are closed to later members", arguments: ["share", "member", "move", "check"])
+  func earlierRelease(change: String) async throws {
+    try await self.with { ann, bob, _ in
+      for directory in ["/p/team", "/p/d", "/p/d/sub"] { try await ann.mkdir(directory) }
+      try await ann.share("/p/team", "/bob")
+      if change == "member" { try await ann.share("/p/d", "/cy") }
+      try await ann.save("/p/d/sub/f", 1)
+      var item = try await ann.remove("/p/d/sub/f")
+      try await ann.dropNotes(below: "/p/d")
+      switch change {
+      case "move":
+        try await ann.move("/p/d", "/p/team/d")
+        item = "/p/team" + item.dropFirst(2)
+      case "check": _ = try await ann.filesystem.trashKeeper.scan(elapsed: 0)
+      default: try await ann.share("/p/d", "/bob")
+      }
+      #expect(try await ann.record(item).attributes.part.extendedAttributes != [])
+      await bob.expectClosed(item)
+      try await (change == "member" ? Keeper("/cy", ann.filesystem) : ann).move(item, "/p/back")
+    }
+  }
+
+  @Test("Only a person to whom an item is open shortens its time", arguments: [false, true], [false, true])
+  func keepsTime(movesFirst: Bool, movesFile: Bool) async throws {
+    try await self.with(level: .frozenItems) { ann, bob, _ in
+      for directory in ["/p/team", "/p/team/d"] { try await ann.mkdir(directory) }
+      try await ann.share("/p/team", "/cy")
+      try await ann.save("/p/team/d/f", 1, 2)
+      try await ann.share("/p/team", "/bob")
+      try await bob.mkdir("/p/team/tmp")
+      if !movesFirst { try await bob.keepTrash(in: "/p/team/tmp", seconds: 1) }
+      try await bob.move(movesFile ? "/p/team/d/f" : "/p/team/d", "/p/team/tmp/d")
+      if movesFirst { try await bob.keepTrash(in: "/p/team/tmp", seconds: 1) }
+      let directory = movesFile ? "/p/team/tmp" : "/p/team/tmp/d"
+      let later = TrashClock(now: ann.filesystem.parts.trashLedger.nowSeconds + 3_600)
+      var scan = TrashScan(ann.filesystem, later, visiting: nil)
+      try await scan.countAndPurge()
+      #expect(try await ann.times(directory) == [86_400])
+      try await ann.keepTrash(in: "/p/team/tmp", seconds: 60)
+      #expect(try await ann.times(directory) == [60])
+      try await scan.countAndPurge()
+      #expect(try await ann.times(directory) == [])
+    }
+  }
+
+  @Test("A link in a removed directory reveals no later writes after its name in a share is deleted")
+  func lastName() async throws {
+    try await self.with { ann, bob, owner in
+      for directory in ["/p/team", "/p/d"] { try await ann.mkdir(directory) }
+      for file in ["/p/team/log", "/p/d/other"] { try await ann.save(file, 1) }
+      try await ann.link("/p/team/log", "/p/d/log")
+      let item = try await ann.remove("/p/d")
+      try await owner.share("/p/team", "/bob")
+      _ = try await owner.filesystem.parts.shares.change(path("/p/team"), .remove([path("/ann")]), owner.request)
+      try await bob.overwrite("/p/team/log")
+      try await bob.delete("/p/team/log")
+      await denied { _ = try await ann.read("\(item)/log") }
+      await denied { try await ann.move(item, "/p/d") }
+      try await ann.move("\(item)/other", "/p/other")
     }
   }
 

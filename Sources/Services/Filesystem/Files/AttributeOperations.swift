@@ -26,10 +26,18 @@ package struct AttributeOperations: Sendable {
       else { return nil }
       try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)
+      let protection: KeptProtection = KeptProtection(ledger: self.trashLedger)
+      if let rule = change.trash, inode.type == .directory,
+        try await self.core.results.find(request.identifiedOperation, in: inode.fileID.generation) == nil
+      {
+        try await self.core.requireMaySetAttributes(change, of: known.record, place.access, mayWrite: mayWrite, request)
+        try await protection.prepare(rule, at: place, by: request.caller)
+      }
       var info = try await self.set(change, of: inode, known.record, place.access, mayWrite: mayWrite, request)
       info = info?.seen(by: request.caller, place.access)
       guard info != nil, change.trash != nil else { return info }
       await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
+      await protection.release(at: place.path, by: request.caller)
       // Clients compare the answer with their request.
       if info?.trash?.isInherited == true { info?.trash = nil }
       return info

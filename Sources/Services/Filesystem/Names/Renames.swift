@@ -29,6 +29,8 @@ package struct Renames: Sendable {
       return self.core.info(of: try await self.recordAfterRename(of: file))
     }
     let scan = ConsentScan()
+    let protection: KeptProtection = KeptProtection(ledger: self.trash.ledger)
+    var underNewRule: [TreePath] = []
     let record = try await self.core.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
       let source = try await self.core.resolvedPath(
         of: from, for: request.caller, follow: false, rotating: .ofDirectories)
@@ -60,6 +62,10 @@ package struct Renames: Sendable {
       guard sourceParent.fileID.generation == targetParent.fileID.generation else { throw .crossGeneration }
       guard target.found != nil || !exchanges else { throw .notFound }
       try await KeptAccess(self.core, for: request.caller).requireRestorable(source, to: target)
+      underNewRule = []
+      for (old, new) in exchanges ? [(source, target), (target, source)] : [(source, target)] {
+        if try await protection.prepareMove(from: old, to: new, by: request.caller) { underNewRule.append(new.path) }
+      }
       let rename = Rename(
         from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
         noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,
@@ -92,6 +98,7 @@ package struct Renames: Sendable {
       }
     }
     guard let record else { throw .notFound }
+    for path in underNewRule { await protection.release(at: path, by: request.caller) }
     if from.fileReference.isInTrash { await self.trash.ledger.requestScan() }
     return self.core.info(of: record)
   }

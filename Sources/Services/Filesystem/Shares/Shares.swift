@@ -15,6 +15,8 @@ package struct Shares: Sendable {
   }
 
   let core: Filesystem
+  /// Closes the trash below a folder to people who get access later.
+  let closeTrash: @Sendable (ResolvedPath) async throws(FilesystemError) -> Void
 
   /// - Throws: `shareRefused`.
   @discardableResult
@@ -38,6 +40,10 @@ package struct Shares: Sendable {
       }
       // Do the slow checks before blocking the folder's queue.
       let initial: Share = try await self.initialShare(of: folder, change, for: request.caller, member)
+      switch change {
+      case .add, .appoint, .end: try await self.closeTrash(folder.place)
+      case .remove: break
+      }
       var trial = Edit(self.core, caller: request.caller)
       try await self.apply(change, to: initial, of: folder, scan, &trial)
       for person in change.peopleToVerify(in: initial) where await !self.isPerson(person, member) {

@@ -76,7 +76,7 @@ struct KeptAccess: Sendable {
             // Heartbeats share this thread.
             if index % 64 == 63 { await Task.yield() }
             let state: InodeState = try await self.core.state(of: entry)
-            guard let record = try await self.intactRecord(state) else { continue }
+            guard let record = try await Self.intactRecord(state, in: self.core) else { continue }
             let file = KeptFile(record: record, state: state, name: top.name, note: top.note, formerAccess: access)
             guard self.wasReadable(file) else { throw .permissionDenied }
             try await self.requireLinkable(file, to: target, &names)
@@ -98,7 +98,13 @@ struct KeptAccess: Sendable {
     _ file: KeptFile, to target: ResolvedPath?, _ names: inout LiveNames
   ) async throws(FilesystemError) {
     let hasOtherNames: Bool = file.record.links.part.count > 1
-    guard hasOtherNames || file.isItem && file.note.hadOtherNames else { return }
+    // Files below a removed directory have no note, but their records show when they have lost a name in a share.
+    let hadOtherNames: Bool =
+      file.isItem
+      ? file.note.hadOtherNames
+      : file.state.type != .directory
+        && file.record.links.part.lastShared / 1_000_000 > file.name.removalTimeMilliseconds
+    guard hasOtherNames || hadOtherNames else { return }
     if hasOtherNames, try await names.requireLinkable(file.record, to: target) { return }
     // The other names are gone, so it is unknown whether the caller could read what others wrote through them.
     let content: ContentPart = file.record.content.part
@@ -108,7 +114,7 @@ struct KeptAccess: Sendable {
 
   private func keptFile(at place: ResolvedPath) async throws(FilesystemError) -> KeptFile? {
     guard place.isInTrash, let found = place.found?.state, try await self.applies(),
-      let record = try await self.intactRecord(found)
+      let record = try await Self.intactRecord(found, in: self.core)
     else { return nil }
     let (states, records): ([InodeState], [InodeRecord]) = (place.way + [found], place.wayRecords + [record])
     for (index, component) in zip(records.indices.dropFirst().reversed(), place.path.components.reversed()) {
@@ -124,8 +130,8 @@ struct KeptAccess: Sendable {
   }
 
   /// Nil for a damaged or missing record. Its file cannot be read, and its name must stay removable.
-  private func intactRecord(_ file: InodeState) async throws(FilesystemError) -> InodeRecord? {
-    do throws(FilesystemError) { return try await self.core.newestVersion(file)?.record } catch {
+  static func intactRecord(_ file: InodeState, in core: Filesystem) async throws(FilesystemError) -> InodeRecord? {
+    do throws(FilesystemError) { return try await core.newestVersion(file)?.record } catch {
       guard case .dataLoss = error else { throw error }
       return nil
     }

@@ -24,6 +24,7 @@ enum KeptMarks {
     let attributes: AttributesPart = try await edit.attributes(of: item.fileID)
     let earlier: KeptNote? = TrashName(former).flatMap { KeptNote(of: $0, attributes, values) }
     if earlier?.number == name.uniqueNumber { return }
+    if !former.isInTrash, !hasOtherNames { values.hold = nil }
     let above: [InodeRecord] = edit.filesystem.ancestors.ancestorRecords?.reversed() ?? []
     var note: KeptNote =
       earlier
@@ -46,12 +47,13 @@ enum KeptMarks {
     try await edit.setFrozen(false, of: item.fileID)
     // An inode in another cluster would lose its note even if the directory's commit fails.
     guard item.fileID.generation == directory.fileID.generation, let name = TrashName(item.name),
-      var values = try await edit.extendedAttributes(of: item), !values.keptNotes.isEmpty
+      var values = try await edit.extendedAttributes(of: item), !values.keptNotes.isEmpty || values.hold != nil
     else { return }
     let hasOtherNames: Bool = try await edit.draft(item.fileID).currentLinks?.count != 1
     // A full list shows that other names may have lost their notes.
     if hasOtherNames, values.keptNotes.count == KeptNote.countMax { return }
     values.keptNotes.removeAll { !hasOtherNames || $0.number == name.uniqueNumber }
+    if values.keptNotes.isEmpty { values.hold = nil }
     try await edit.setExtendedAttributes(values, of: item)
   }
 

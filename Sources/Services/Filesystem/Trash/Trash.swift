@@ -132,7 +132,7 @@ struct Trash: Sendable {
           try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, place.access, caller)
         else { continue }
         guard try await kept.isOpen(entry, in: directory, access, &edit) else { continue }
-        var item = TrashItem(name, under: keptSeconds)
+        var item = TrashItem(name, under: keptSeconds, hold: try? await edit.extendedAttributes(of: entry)?.hold)
         if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }
         if withChanges, entry.type == .file, let stored = try? await edit.originalRecord(entry.fileID) {
           item.noteChanges(of: stored)

@@ -18,14 +18,14 @@ package struct TrashItem: Hashable, Sendable {
 
   /// - Parameter present: the time in the present rule for the directory, in seconds; nil without a rule. If the
   ///   present rule keeps nothing, the item's own time applies.
-  init(_ name: TrashName, under present: UInt32?) {
+  init(_ name: TrashName, under present: UInt32?, hold: TrashRule? = nil) {
     self.nameInDirectory = name
-    self.keptSeconds = Self.keptSeconds(of: name, under: present)
+    self.keptSeconds = Self.keptSeconds(of: name, under: present, hold: hold)
   }
 
-  static func keptSeconds(of name: TrashName, under overridingRuleSeconds: UInt32?) -> UInt32 {
+  static func keptSeconds(of name: TrashName, under overridingRuleSeconds: UInt32?, hold: TrashRule? = nil) -> UInt32 {
     if name.isCondemned { return 0 }
-    return overridingRuleSeconds.flatMap { $0 > 0 ? $0 : nil } ?? name.keptSeconds
+    return max(overridingRuleSeconds.flatMap { $0 > 0 ? $0 : nil } ?? name.keptSeconds, hold?.keptSeconds ?? 0)
   }
 
   /// Sets ``isChanged`` from the item's record.

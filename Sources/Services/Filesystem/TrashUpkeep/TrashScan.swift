@@ -175,8 +175,9 @@ struct TrashScan: Sendable {
   ) async throws(FilesystemError) -> Bool {
     guard let name = TrashName(entry.name) else { return false }
     if name.isCondemned { return true }
-    let seconds = TrashItem.keptSeconds(
-      of: name, under: try await self.trashRetentionSeconds(of: entry, else: keptSeconds))
+    let rule: UInt32? = try await self.trashRetentionSeconds(of: entry, else: keptSeconds)
+    let hold: TrashRule? = try await KeptBatch.Item(entry, in: self.filesystem)?.values?.hold
+    let seconds = TrashItem.keptSeconds(of: name, under: rule, hold: hold)
     if self.clock.isRemovalTimeTooFarAhead(removed: name.removalTimeSeconds, keptSeconds: seconds) {
       let present = TrashName(
         name.original, removed: self.clock.lastScanTime * 1_000, keptSeconds: name.keptSeconds, mark: name.uniqueNumber

@@ -111,7 +111,7 @@ enum UploadNaming {
     preserved.unix?.specialFileKind = nil
     preserved.unix?.device = 0
     preserved.versions = nil
-    preserved.keptNotes = []
+    (preserved.keptNotes, preserved.hold) = ([], nil)
     return preserved
   }
 }

@@ -26,6 +26,8 @@ package struct ExtendedAttributes: Hashable, Sendable {
   var trash: TrashRule?
   /// For the names in the trash. Stored as the attribute ``keptName``, which callers cannot access by name.
   var keptNotes: [KeptNote] = []
+  /// For an item in the trash: the least time for which it is kept. Stored as the attribute ``holdName``.
+  var hold: TrashRule?
   /// A file's former versions. They get only the room that the attributes leave.
   var versions: VersionList?
   /// A directory's request keys of earlier epochs, the newest first. They also get only the remaining room.
@@ -42,6 +44,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
   private static let unixName = "blocktree.unix"
   private static let trashName = "blocktree.trash"
   private static let keptName: String = "blocktree.kept"
+  private static let holdName: String = "blocktree.hold"
   /// Size that sealing adds.
   private static let sealOverheadByteCount = 28
   /// Size of the tag and the length before the list of versions.
@@ -93,6 +96,9 @@ package struct ExtendedAttributes: Hashable, Sendable {
       } else if attribute.name == Self.trashName {
         guard let message = try? Blocktree_V1_TrashRule(serializedBytes: attribute.value) else { throw .malformed }
         do { self.trash = try TrashRule(message) } catch { throw .malformed }
+      } else if attribute.name == Self.holdName {
+        guard let message = try? Blocktree_V1_TrashRule(serializedBytes: attribute.value) else { throw .malformed }
+        do { self.hold = try TrashRule(message) } catch { throw .malformed }
       } else if attribute.name == Self.keptName {
         guard let message = try? Blocktree_V1_KeptNotes(serializedBytes: attribute.value),
           let notes = try? message.notes.suffix(KeptNote.countMax).map({ try KeptNote($0) })
@@ -111,6 +117,7 @@ package struct ExtendedAttributes: Hashable, Sendable {
     if self == Self() { return [] }
     var message = Blocktree_V1_ExtendedAttributes()
     // Keep the attributes sorted: these names come before "user.".
+    if let hold { message.attributes.append(try Self.makeAttributeMessage(Self.holdName, hold.message)) }
     if !self.keptNotes.isEmpty {
       let notes: Blocktree_V1_KeptNotes = .with { $0.notes = self.keptNotes.map(\.message) }
       message.attributes.append(try Self.makeAttributeMessage(Self.keptName, notes))

@@ -134,7 +134,7 @@ extension PathAccess {
       || self.holdsKey(of: file, caller)
   }
 
-  fileprivate func permitsRemoving(_ file: AttributesPart, from directory: AttributesPart, for caller: CallerIdentity)
+  func permitsRemoving(_ file: AttributesPart, from directory: AttributesPart, for caller: CallerIdentity)
     -> Bool
   {
     self.permits([.write, .execute], by: directory, for: caller)
