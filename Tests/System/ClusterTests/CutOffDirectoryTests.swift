@@ -27,6 +27,11 @@ struct CutOffDirectoryTests {
         #expect(try await client.readAll("/site/d/file").bytes == [1])
         #expect(try await client.listPage("/site").entries.map(\.name).sorted() == ["d", "direct", "nas1", "nas2"])
       }
+      // The parent cluster cannot read the names, so it must redirect.
+      try await withClient(cluster.profile(startingFrom: 0)) { client in
+        let page = try await client.listPage("/site")
+        #expect(page.entries.count == 4)
+      }
 
       let added = try await cluster.add(1, to: "/site")[0]
       try await withClient(cluster.profile(cluster.profile, startingFrom: [added])) { client in

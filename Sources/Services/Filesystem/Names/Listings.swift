@@ -37,6 +37,11 @@ package struct Listings: Sendable {
       }
       // Check permission before revealing whether this is a directory.
       try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+      // Only its own processes can read the names of a directory that is delegated and cut off.
+      if state.key == nil {
+        try await self.core.redirectIfServedElsewhere(
+          known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
+      }
       guard let found = try await self.core.newestDirectoryOrStaleHome(state) else { return nil }
       do throws(FilesystemError) {
         let page = try await self.core.page(of: state, found.known, from: start, count: count) {
