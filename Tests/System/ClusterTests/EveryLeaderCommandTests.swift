@@ -218,6 +218,13 @@ struct EveryLeaderCommandTests {
       btrpc rpc blocktree.v1.FilesystemService/Stat "{\"path\": \"$d\"}" &&
       btrpc rpc blocktree.v1.FilesystemService/OpenSession
       """#),
+    // The next round needs the first owner again, with the new authority.
+    Case(
+      ["profile recover"],
+      #"""
+      btrpc profile recover --root-key "$BLOCKTREE_PROFILE/../root-key.pem" --owner /boss$n boss$n &&
+      btrpc --profile boss$n chown /owner / && cp boss$n/authority* "$BLOCKTREE_PROFILE"
+      """#),
   ]
 
   @Test("each command works no matter which member leads")
