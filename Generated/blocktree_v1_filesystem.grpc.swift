@@ -1217,7 +1217,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
         /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-        /// > data again; see ListTasks. Callers as for Grant.
+        /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
         ///
@@ -2054,7 +2054,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
         /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-        /// > data again; see ListTasks. Callers as for Grant.
+        /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
         ///
@@ -2894,7 +2894,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
         /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-        /// > data again; see ListTasks. Callers as for Grant.
+        /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
         ///
@@ -5135,7 +5135,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
         /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-        /// > data again; see ListTasks. Callers as for Grant.
+        /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
         ///
@@ -6458,7 +6458,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
         /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-        /// > data again; see ListTasks. Callers as for Grant.
+        /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
         ///
@@ -7686,7 +7686,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
     /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-    /// > data again; see ListTasks. Callers as for Grant.
+    /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
     /// > 
     /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
     ///
@@ -8989,7 +8989,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
     /// > The old key does not open anything that is written from now on, there or below. A background task seals existing
-    /// > data again; see ListTasks. Callers as for Grant.
+    /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
     /// > 
     /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
     ///

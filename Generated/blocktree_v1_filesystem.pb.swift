@@ -3863,7 +3863,7 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   /// recovery". The caller may be anonymous. The credential must be a person's, with new keys, in the root cluster. It
   /// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
   /// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
-  /// the answer has `root_owner`. Idempotent; the other fields are ignored. The join package has only `start_from`.
+  /// the answer has `root_owner`. Idempotent. `must_be_new` applies, too. The join package has only `start_from`.
   /// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
   public var rootSignature: Data = Data()
 

@@ -588,6 +588,7 @@ public nonisolated struct Blocktree_V1_ExtendedAttribute: Sendable {
 
   /// The name: "user." and at least one more byte, at most 255 bytes in all, without zero bytes. Records also contain
   /// "blocktree.unix", for UnixAttributes, "blocktree.trash", for TrashRule, and "blocktree.kept", for KeptNotes.
+  /// "blocktree.hold" is a TrashRule with the least time for which an item stays in the trash.
   public var name: String = String()
 
   /// The value. May be empty.

@@ -115,6 +115,22 @@ struct SavesInSharesTests {
     }
   }
 
+  @Test("A writer can revoke a grant after a colleague's save, but a reader cannot")
+  func revoking() async throws {
+    try await Team.with { team in
+      let (grants, cy) = (team.filesystem.parts.grants, AccessEntry.Subject.principal(path("/cy")))
+      _ = try await team.save(1, by: team.bob)
+      _ = try await grants.grantPermission(team.file, to: cy, .read, withKey: false, team.bob)
+      #expect(try await team.save(1, by: team.ann).rules.entries.count == 1)
+      try await team.admitBob(mayWrite: false)
+      await #expect(throws: FilesystemError.permissionDenied) {
+        _ = try await grants.revoke(team.file, from: cy, team.bob)
+      }
+      try await team.admitBob(mayWrite: true)
+      #expect(try await grants.revoke(team.file, from: cy, team.bob).info.rules.entries.isEmpty)
+    }
+  }
+
   @Test("A gateway changes the owner, too", arguments: [0, 1])
   func gateway(size: Int) async throws {
     try await Team.with { team in

@@ -6873,7 +6873,7 @@ type AddCredentialRequest struct {
 	// recovery". The caller may be anonymous. The credential must be a person's, with new keys, in the root cluster. It
 	// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
 	// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
-	// the answer has `root_owner`. Idempotent; the other fields are ignored. The join package has only `start_from`.
+	// the answer has `root_owner`. Idempotent. `must_be_new` applies, too. The join package has only `start_from`.
 	// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
 	RootSignature []byte `protobuf:"bytes,5,opt,name=root_signature,json=rootSignature,proto3" json:"root_signature,omitempty"`
 	// Stores the certificates of this connection in the credential file of the calling person, whose devices end with

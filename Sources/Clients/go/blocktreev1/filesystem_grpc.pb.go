@@ -197,7 +197,7 @@ type FilesystemServiceClient interface {
 	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
 	// The old key does not open anything that is written from now on, there or below. A background task seals existing
-	// data again; see ListTasks. Callers as for Grant.
+	// data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
 	//
 	// Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
@@ -893,7 +893,7 @@ type FilesystemServiceServer interface {
 	Grant(context.Context, *GrantRequest) (*GrantResponse, error)
 	// Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
 	// The old key does not open anything that is written from now on, there or below. A background task seals existing
-	// data again; see ListTasks. Callers as for Grant.
+	// data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
 	//
 	// Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)

@@ -861,6 +861,7 @@ type ExtendedAttribute struct {
 
 	// The name: "user." and at least one more byte, at most 255 bytes in all, without zero bytes. Records also contain
 	// "blocktree.unix", for UnixAttributes, "blocktree.trash", for TrashRule, and "blocktree.kept", for KeptNotes.
+	// "blocktree.hold" is a TrashRule with the least time for which an item stays in the trash.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The value. May be empty.
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`

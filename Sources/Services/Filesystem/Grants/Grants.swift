@@ -75,7 +75,7 @@ package struct Grants: Sendable {
         let (place, state, known, _) = try await self.core.attemptFileLookup(
           path, for: request.caller, follow: true, needsMember: true)
       else { return nil }
-      try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
+      try await self.requireMayRevoke(for: known.record, at: place, request.caller)
       guard state.type != .credential else { throw .wrongType }
       let holders: Set<TreePath> = await DeviceCredentials(keys: self.keys).keyHolders(of: known.record, for: subject)
       if request.caller.isLogin, !holders.isEmpty { throw .permissionDenied }
@@ -195,6 +195,18 @@ package struct Grants: Sendable {
     try await self.core.redirectIfServedElsewhere(
       record, at: place.path, then: place.path == asked ? nil : place.path, needsMember: true)
     throw .noKey(state.fileID)
+  }
+
+  /// Each save in a share can change a file's owner. So all writers may revoke, including the one who made the grant.
+  private func requireMayRevoke(
+    for record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity
+  ) async throws(FilesystemError) {
+    if record.attributes.part.type == .file, !place.isInTrash, place.access.share != nil,
+      try await CommonShare(core: self.core).hasWriter(caller, for: record)
+    {
+      return
+    }
+    try await self.requireFileOrRootOwner(of: record, at: place, caller)
   }
 
   private func requireFileOrRootOwner(
