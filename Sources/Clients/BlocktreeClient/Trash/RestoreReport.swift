@@ -33,7 +33,8 @@ package struct RestoreReport: Sendable {
     guard let before else { return }
     self.hasOtherOwner = !before.owner.utf8.elementsEqual(self.info.owner.utf8)
     // Modes do not count in a share.
-    let isShared: Bool = before.sharePermission != nil && self.path.parent == self.file?.originalPath.parent
+    let isShared: Bool =
+      self.info.share != nil || before.sharePermission != nil && self.path.parent == self.file?.originalPath.parent
     self.isMoreClosed =
       !isShared && before.mode.rawValue & ~self.info.mode.rawValue & 0o777 != 0
       || Set(before.access) != Set(self.info.access)
