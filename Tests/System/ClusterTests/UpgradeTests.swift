@@ -212,18 +212,18 @@ struct UpgradeTests {
           """
           btrpc cluster raise-format; btrpc trash keep / 1d; btrpc mkdir /team
           for person in ann bob; do btrpc user add /$person --create-profile $person; done
-          for file in old older new; do echo $file | btrpc put - /team/$file; done
+          for file in old older late new; do echo $file | btrpc put - /team/$file; done
           btrpc rm /team/old /team/older; btrpc share add /team /ann
           """
         ),
         (.present, "btrpc --profile ann trash restore /team/old; btrpc rm /team/new"),
-        (former, "btrpc share add /team /bob; btrpc rekey --wait /team"),
+        (former, "btrpc rm /team/late; btrpc share add /team /bob; btrpc rekey --wait /team"),
         (
           .present,
           """
-          btrpc --profile bob trash list /team >seen; grep -q older seen; test $(grep -c /team/new seen) = 0
+          btrpc --profile bob trash list /team >seen; grep -q /team/late seen; test $(grep -c /team/new seen) = 0
           btrpc cluster raise-format; btrpc rekey --wait /team
-          for file in older new; do
+          for file in older late new; do
             btrpc --profile ann trash restore /team/$file; test $(btrpc cat /team/$file) = $file
           done
           """
