@@ -197,13 +197,14 @@ struct WebLinksTests {
       // "forget" imitates a process of an earlier release, which stores no lineage.
       for save in [
         "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f a.tmp,mv n f", "put n,swap n f,rm n",
-        "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put f,forget f", "put f",
+        "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put n,rm f,mv n f", "put f,forget f", "put f",
       ] {
         try await run(save)
         #expect(try await made.opens(in: files), "\(save)")
       }
       for end in [
-        "rm f.a,put f.a", "put n,rm f.a,mv n f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x,other f.a",
+        "put n,wait,rm f.a,mv n f.a", "other n,rm f.a,mv n f.a", "put n,mv f.a d/y,mv n f.a",
+        "rm f.a,put f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x,other f.a",
         "mv f.a x,wait,put f.a", "mv f.a x,rm x,put f.a", "mv f.a x,put f.a,rm f.a,put f.a",
       ] {
         let made = try await link("/t/f.a")

@@ -3,31 +3,35 @@
 internal import Inodes
 internal import Trust
 
-// Passes a file's `Lineage` on in a save: one request replaces the file, or an editor renames it aside and writes it
-// again. This process's own work, such as a drain, changes no lineage.
+// Passes a file's `Lineage` on in a save. One request replaces the file; or an editor renames it aside and writes it
+// again; or it writes a new file, removes the old one and renames the new one. This process's own work, such as a
+// drain, changes no lineage.
 extension Edit {
   /// Call this before removing a name.
   mutating func noteVacated(_ name: PathComponent, in directory: InodeState) async throws(FilesystemError) {
-    guard self.actingFor != nil, !name.isInTrash else { return }
+    guard let caller = self.actingFor, !name.isInTrash else { return }
     let location: VacatedName.Location = .init(directory: directory.fileID, name: name)
     self.filesystem.savesInProgress.forget(location)
     guard let entry = try await self.entry(name, in: directory), entry.type == .file,
       let draft = self.knownDraft(entry.fileID), let links = draft.currentLinks, let content = draft.currentContent,
       let attributes = draft.currentAttributes
     else { return }
-    self.vacatedNames.append(
-      .init(location: location, file: entry.fileID, lineage: Lineage(links, attributes, content)))
+    let vacated: VacatedName = .init(
+      location: location, file: entry.fileID, lineage: Lineage(links, attributes, content))
+    self.vacatedNames.append(vacated)
+    self.filesystem.savesInProgress.note(.init(vacated: vacated, temporaryName: nil, caller: caller, time: self.time))
   }
 
   /// Call this after adding a name.
   mutating func updateLineage(of entry: DirectoryEntry, in directory: InodeState) async throws(FilesystemError) {
     guard let caller = self.actingFor, let draft = self.knownDraft(entry.fileID), var links = draft.currentLinks
     else { return }
-    if !entry.name.isInTrash, let vacated = self.vacatedNames.first(where: { $0.file == entry.fileID }),
-      vacated.location.directory == directory.fileID
-    {
-      self.filesystem.savesInProgress.note(
-        .init(vacated: vacated, temporaryName: entry.name, caller: caller, time: self.time))
+    if !entry.name.isInTrash, let vacated = self.vacatedNames.first(where: { $0.file == entry.fileID }) {
+      self.filesystem.savesInProgress.forget(vacated.location)
+      if vacated.location.directory == directory.fileID {
+        self.filesystem.savesInProgress.note(
+          .init(vacated: vacated, temporaryName: entry.name, caller: caller, time: self.time))
+      }
     }
     guard let lineage = try await self.newLineage(of: draft, named: entry.name, in: directory) else { return }
     links.lineage = lineage.rawValue
@@ -50,10 +54,16 @@ extension Edit {
     // A long upload counts from its beginning.
     let times: [Int64] = isNew ? [self.time, attributes.created] : [self.time]
     if let save = self.filesystem.savesInProgress.save(at: location), save.caller == self.actingFor,
-      times.contains(where: { SavesInProgress.areClose(save.time, $0) }),
-      try await self.entry(save.temporaryName, in: directory)?.fileID == save.vacated.file
+      times.contains(where: { SavesInProgress.areClose(save.time, $0) })
     {
-      return save.vacated.lineage
+      if let aside = save.temporaryName {
+        if try await self.entry(aside, in: directory)?.fileID == save.vacated.file { return save.vacated.lineage }
+      } else if !isNew, file.fileID != save.vacated.file, attributes.rules.owner == save.caller,
+        attributes.created <= save.time, SavesInProgress.areClose(attributes.created, save.time),
+        self.vacatedNames.contains(where: { $0.file == file.fileID })
+      {
+        return save.vacated.lineage
+      }
     }
     return isNew && links.lineage == 0 ? Lineage(at: self.time, content) : nil
   }

@@ -17,13 +17,14 @@ struct VacatedName: Sendable {
   let lineage: Lineage
 }
 
-/// The files that editors have renamed aside, and are about to write again.
+/// The files that editors have renamed aside or removed, and may be about to replace.
 ///
 /// Only this process remembers them. If it forgets one, the next file of that name is unrelated.
 final class SavesInProgress: Sendable {
   struct Save: Sendable {
     let vacated: VacatedName
-    let temporaryName: PathComponent
+    /// Nil if the file was removed.
+    let temporaryName: PathComponent?
     let caller: TreePath
     /// Nanoseconds since 1970 UTC.
     let time: Int64
@@ -37,10 +38,11 @@ final class SavesInProgress: Sendable {
   private let saves: Mutex<ApproximateLRUCache<VacatedName.Location, Save>> = Mutex(
     .init(bytesMax: SavesInProgress.countMax))
 
-  /// Notes a rename within a directory, unless the new name looks like that of a document of the same type.
+  /// Notes a removal, or a rename within a directory unless the new name looks like that of a document of the same type.
   func note(_ save: Save) {
-    let (former, next): (String, String) = (save.vacated.location.name.description, save.temporaryName.description)
-    if let dot = former.lastIndex(of: "."), next.hasSuffix(former[dot...]), next.first != ".", next.first != "~" {
+    if let next = save.temporaryName?.description, case let former = save.vacated.location.name.description,
+      let dot = former.lastIndex(of: "."), next.hasSuffix(former[dot...]), next.first != ".", next.first != "~"
+    {
       return
     }
     self.saves.withLock { $0.insert(save, for: save.vacated.location, byteCount: 1) }
