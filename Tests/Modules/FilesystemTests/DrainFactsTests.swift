@@ -33,6 +33,7 @@ struct DrainFactsTests {
     "created": { $0.created = 2 },
     "servedByGeneration": { $0.servedByGeneration = 7 },
     "isCutOff": { $0.isCutOff = true },
+    "soleAuthority": { $0.soleAuthority = Digest32(sha256: [1]) },
     "extendedAttributes": { $0.extendedAttributes = [1] },
   ]
 
@@ -42,8 +43,6 @@ struct DrainFactsTests {
     "version": { $0.version = 9 },
     "explicitTimeContentVersion": { $0.explicitTimeContentVersion = 9 },
     "actingFor": { $0.actingFor = .root },
-    // Only the root directory has one, and it is never copied.
-    "soleAuthority": { $0.soleAuthority = Digest32(sha256: [1]) },
   ]
 
   private func isSame(after change: (inout AttributesPart) -> Void) -> Bool {
