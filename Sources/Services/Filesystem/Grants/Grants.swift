@@ -197,7 +197,7 @@ package struct Grants: Sendable {
     throw .noKey(state.fileID)
   }
 
-  /// Each save in a share can change a file's owner. So all writers may revoke, including the one who made the grant.
+  /// Each save in a share can change a file's owner. So all writers may revoke, including the former owner.
   private func requireMayRevoke(
     for record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity
   ) async throws(FilesystemError) {

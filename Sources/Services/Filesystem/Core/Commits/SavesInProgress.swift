@@ -38,7 +38,7 @@ final class SavesInProgress: Sendable {
   private let saves: Mutex<ApproximateLRUCache<VacatedName.Location, Save>> = Mutex(
     .init(bytesMax: SavesInProgress.countMax))
 
-  /// Notes a removal, or a rename within a directory unless the new name looks like that of a document of the same type.
+  /// Notes a removal, or a rename within a directory unless the new name suggests a document of the same type.
   func note(_ save: Save) {
     if let next = save.temporaryName?.description, case let former = save.vacated.location.name.description,
       let dot = former.lastIndex(of: "."), next.hasSuffix(former[dot...]), next.first != ".", next.first != "~"
