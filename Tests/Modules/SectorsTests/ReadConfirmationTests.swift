@@ -146,6 +146,39 @@ struct ReadConfirmationTests {
     #expect(count == 1)
   }
 
+  @Test(
+    "A batch uses the confirmations of its operations only if all have one, and no commit was forwarded since",
+    arguments: [(false, false), (true, false), (false, true)])
+  func sharedConfirmation(hasForwarded: Bool, hasUnconfirmedOperation: Bool) async throws {
+    let group = try await InProcessCluster()
+    let sectors = try group.group
+    await sectors.confirmingReads {
+      ReadConfirmation.noteConfirmation(of: sectors.log)
+      if hasForwarded { sectors.noteForwardedCommit() }
+      let groups = [ReadConfirmation.currentDeferred] + (hasUnconfirmedOperation ? [nil] : [])
+      let isConfirmed = await sectors.confirmingReads(for: groups) {
+        ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil)
+      }
+      #expect(isConfirmed == !(hasForwarded || hasUnconfirmedOperation))
+    }
+  }
+
+  @Test("A leader's single confirmation ends with its term, and with news from elsewhere", arguments: [false, true])
+  func confirmedLeadership(actsElsewhere: Bool) async throws {
+    let group = try await InProcessCluster()
+    let sectors = try group.group
+    let term = try await sectors.requireLeadingTerm()
+    try await sectors.confirmingLeadershipOnce { () async throws in
+      #expect(ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: term))
+      ReadConfirmation.noteConfirmation(of: sectors.log)
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: nil))
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: term + 1))
+      if actsElsewhere { try await ReadConfirmation.confirm() } else { ReadConfirmation.requireNewConfirmation() }
+      ReadConfirmation.noteConfirmation(of: sectors.log)
+      #expect(!ReadConfirmation.isConfirmedOrDeferrable(sectors.log, leadingIn: term))
+    }
+  }
+
   @Test("Work done for an operation that has not read yet is retried without the operation itself")
   func behalf() async throws {
     let group = try await InProcessCluster()

@@ -535,6 +535,11 @@ package final class Filesystem: Sendable {
     return try await member.confirmingReads(body)
   }
 
+  /// Runs one step of a stream like an operation, unless it is part of one. The step may run twice.
+  func confirmingStep<Value>(_ body: () async throws(FilesystemError) -> Value) async throws(FilesystemError) -> Value {
+    ReadConfirmation.currentDeferred == nil ? try await self.confirmingReads(body) : try await body()
+  }
+
   /// Returns when this member has applied all changes acknowledged before the call. Does nothing in a gateway.
   func waitUntilCurrent() async throws(FilesystemError) {
     guard let member else { return }

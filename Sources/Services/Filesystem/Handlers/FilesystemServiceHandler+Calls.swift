@@ -43,15 +43,47 @@ extension FilesystemServiceHandler {
     }
   }
 
+  /// Performs a change of rights or keys. It needs several commits, all of them by this process.
+  func performAccessChange<Answer>(
+    _ context: ServerContext, _ body: (CallerIdentity) async throws(FilesystemError) -> Answer
+  ) async throws(FilesystemError) -> Answer {
+    guard let member = self.filesystem.member else { return try await self.performMultiCommitCall(context, body) }
+    return try await member.confirmingLeadershipOnce { () async throws(FilesystemError) in
+      try await self.performMultiCommitCall(context, body)
+    }
+  }
+
   /// Performs a write that this process finishes even if it is not the leader: the client may be unable to resend it.
   func performStreamedWrite<Answer>(
     _ context: ServerContext, _ body: (CallerIdentity) async throws -> Answer
   ) async throws -> Answer {
     try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
-      // A leader has already applied all removals of credentials.
-      let isCurrent: Bool = self.filesystem.member?.isLeading ?? true
-      return try await body(isCurrent ? self.caller(context) : self.recheckedCaller(context))
+      try await body(self.callerRecheckedByFollower(context))
     }
+  }
+
+  /// The caller of a change whose commit confirms a leader, which has already applied all removals of credentials.
+  func callerRecheckedByFollower(_ context: ServerContext) async throws(FilesystemError) -> CallerIdentity {
+    self.filesystem.member?.isLeading ?? true ? try self.caller(context) : try await self.recheckedCaller(context)
+  }
+
+  /// Opens a session for the caller. A session changes no file, so a follower checks the caller meanwhile.
+  func openSession(for context: ServerContext) async throws -> [UInt8] {
+    let owner: TreePath = try OperationContext(caller: self.caller(context)).writingPrincipal()
+    func checkCaller() async throws(FilesystemError) {
+      _ = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+        try await self.callerRecheckedByFollower(context)
+      }
+    }
+    // The check waits for the end of an election.
+    if self.filesystem.member?.knowsLeader == false { try await checkCaller() }
+    async let opening: [UInt8] = self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+      try await self.filesystem.openSession(owner: owner)
+    }
+    try await checkCaller()
+    let session: [UInt8] = try await opening
+    _ = try self.caller(context)
+    return session
   }
 
   /// Forwards commits to the leader, and waits for the end of an election, unless the caller follows `NOT_LEADER`. All

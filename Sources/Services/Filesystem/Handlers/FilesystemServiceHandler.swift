@@ -63,9 +63,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func openSession(
     request: Blocktree_V1_FilesystemServiceOpenSessionRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FilesystemServiceOpenSessionResponse {
-    let session = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
-      try await self.filesystem.openSession(owner: OperationContext(caller: caller).writingPrincipal())
-    }
+    let session: [UInt8] = try await self.openSession(for: context)
     return .with { $0.session = Data(session) }
   }
 
@@ -156,7 +154,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   ) async throws -> Blocktree_V1_GrantResponse {
     let permission = request.permission
     guard permission <= 7 else { throw FilesystemError.invalid(field: "permission") }
-    let info = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+    let info = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.parts.grants.grantPermission(
         TreePath(request: request.path), to: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
         Permission(rawValue: UInt8(permission)), withKey: request.withKey,
@@ -168,7 +166,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func revoke(
     request: Blocktree_V1_RevokeRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RevokeResponse {
-    let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+    let (info, task) = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.parts.grants.revoke(
         TreePath(request: request.path), from: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
         OperationContext(caller, request))
@@ -182,7 +180,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func rekey(
     request: Blocktree_V1_RekeyRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RekeyResponse {
-    let (info, task) = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+    let (info, task) = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.parts.grants.rekey(
         TreePath(request: request.path), OperationContext(caller, request))
     }
@@ -195,7 +193,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func cutOff(
     request: Blocktree_V1_CutOffRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CutOffResponse {
-    let info = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+    let info = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.parts.grants.cutOff(
         TreePath(request: request.path), request.isCutOff,
         OperationContext(caller, request))
@@ -206,7 +204,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func changeShare(
     request: Blocktree_V1_ChangeShareRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ChangeShareResponse {
-    let outcome = try await self.performMultiCommitCall(context) { caller async throws(FilesystemError) in
+    let outcome = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.parts.shares.change(
         TreePath(request: request.path), ShareChange(request), OperationContext(caller, request))
     }
@@ -259,12 +257,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   ) async throws {
     let caller = try self.caller(context)
     if request.findsHoles {
-      let response = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
-        try await self.readInOneMessage(request, caller)
-      }
+      let response = try await self.performCall(request, context, self.readInOneMessage(_:_:))
       return try await write(.other(response))
     }
-    var (reader, bytes) = try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
+    var (reader, bytes) = try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
       try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
         let count = min(request.byteCount(in: reader.info), UInt64(Self.readByteCount))
         return try await reader.reading(offset: request.offset, count: Int(count))
@@ -285,8 +281,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       try await self.send(bytes, write)
       // Check regularly that the caller may still read the file.
       if self.filesystem.now() - judged >= Self.permissionCheckInterval {
-        try await self.requireReadable(request, as: reader.info.fileID, caller)
-        try await present.requireSharePermission(in: self.filesystem)
+        try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
+          try await self.requireReadable(request, as: present.info.fileID, caller)
+          try await present.requireSharePermission(in: self.filesystem)
+        }
         judged = self.filesystem.now()
       }
       (reader, bytes) = try await next
@@ -330,15 +328,17 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func write(
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
-    try await self.performStreamedWrite(context) {
-      try await self.write(request, $0, isForLeader: context.requiresLeader)
+    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
+      try await self.write(request, self.caller(context), isForLeader: context.requiresLeader) {
+        _ = try await self.callerRecheckedByFollower(context)
+      }
     }
   }
 
   /// - Parameter isForLeader: whether the caller follows `NOT_LEADER`.
   func write(
     _ request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, _ caller: CallerIdentity,
-    isForLeader: Bool = true
+    isForLeader: Bool = true, checkCaller: () async throws -> Void = {}
   ) async throws -> Blocktree_V1_WriteResponse {
     var iterator = request.makeAsyncIterator()
     var messages = try await WriteMessages(first: iterator.next(), rest: iterator)
@@ -352,8 +352,9 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     var info: FileInfo
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
-      info = try await self.parts.uploads.write(&messages, asked, isForLeader: isForLeader)
+      info = try await self.parts.uploads.write(&messages, asked, isForLeader: isForLeader, checkCaller: checkCaller)
     case .atOffset, .append:
+      try await checkCaller()
       let former = try header.precedingOperation
       if header.hasOperation {
         // Only an open file supports operation ids here, because its write is one atomic step.
@@ -375,6 +376,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       info = try await self.writeInPlace(
         first, &messages, header: header, mode: mode, path: path, setting: attributes, caller)
     case .enlarge:
+      try await checkCaller()
       info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
     case .unspecified, .UNRECOGNIZED: throw FilesystemError.invalid(field: "write_mode")
     }
@@ -431,11 +433,13 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         let request = OperationContext(caller: caller)
         let (setting, file) = (isLast ? attributes : nil, offset == nil ? nil : info?.fileID)
         info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
+try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
           if offset == nil, info == nil, case .path(let path) = path {
             return try await self.append(step, to: path, mode: mode, unix: header.requestedUnix, request)
           }
           // Another file may have taken the name since the first step. The rest would damage it.
           return try await self.writeAtomically(step, to: path, at: offset, setting: setting, in: file, request)
+}
         }
         if isLast { attributes = nil }
         offset? += UInt64(step.count)

@@ -6,13 +6,22 @@ internal import Sectors
 
 extension Uploads {
   /// Stores the whole file of a `Write` call.
-  func write(_ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool) async throws -> FileInfo {
+  ///
+  /// - Parameter checkCaller: runs first. A short file shares the confirmation of its reads.
+  func write(
+    _ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool,
+    checkCaller: () async throws -> Void
+  ) async throws -> FileInfo {
     guard messages.hasEndMessage, let member = self.core.member else {
+      try await checkCaller()
       return try await self.receive(&messages, request, isForLeader: isForLeader)
     }
     _ = try await messages.next()
     // A single message can be handled again. So its commit can confirm its reads, which saves a round trip for each.
-    return try await member.confirmingReads { try await self.receive(&messages, request, isForLeader: isForLeader) }
+    return try await member.confirmingReads {
+      try await checkCaller()
+      return try await self.receive(&messages, request, isForLeader: isForLeader)
+    }
   }
 
   private func receive(_ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool) async throws
@@ -37,10 +46,12 @@ extension Uploads {
     _ header: Blocktree_V1_WriteHeader, _ request: OperationContext, isForLeader: Bool
   ) async throws(FilesystemError) -> Upload {
     let modified: Int128? = try header.requestedModificationTime
-    var upload: Upload = try await self.beginUpload(
+    var upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
+try await self.beginUpload(
       WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
       mustBeNew: header.writeMode == .create, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
       request)
+}
     upload.modificationTime = modified
     if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
     // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.

@@ -5,6 +5,7 @@ internal import Inodes
 internal import Raft
 internal import Replication
 internal import SectorStore
+private import Synchronization
 internal import Traces
 internal import Trust
 
@@ -19,6 +20,7 @@ final class ClusterLog: Sendable {
   let now: @Sendable () -> Int64
   let monotonicNow: @Sendable () -> ContinuousClock.Instant
   let generation: Generation
+  private let forwardedCommits: Atomic<UInt64> = Atomic(0)
 
   init(
     store: SectorStore, replica: ReplicaDriver, home: ClusterHome, members: ClusterMembers, hooks: any SectorHooks,
@@ -133,6 +135,11 @@ final class ClusterLog: Sendable {
     self.replica.flush()
     do { return try await pending.waitUntilApplied() } catch { throw self.error(error) }
   }
+
+  /// The number of commits that this process has sent to another member, and no longer waits for.
+  var forwardedCommitCount: UInt64 { self.forwardedCommits.load(ordering: .acquiring) }
+
+  func noteForwardedCommit() { self.forwardedCommits.add(1, ordering: .releasing) }
 
   /// Whether this member still leads in the same term, so that no other member has led since.
   func hasLed(since term: UInt64) async -> Bool {

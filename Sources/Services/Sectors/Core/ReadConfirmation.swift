@@ -3,12 +3,13 @@
 private import Synchronization
 
 /// A group of reads that produce one answer, such as a path walk, and the commit based on them. No read may return a
-/// state older than the beginning of the group. There are two ways to ensure this:
+/// state older than the beginning of the group. There are three ways to ensure this:
 ///
 /// - ``groupReads(_:)``: the first read confirms that this member's state is current. Later reads see the same state or
 ///   a newer one.
 /// - ``SectorCluster/confirmingReads(_:)``: a leader reads without confirmation, and confirms that it still leads after
 ///   all reads, before the answer is sent. A commit in the same term also proves it.
+/// - ``SectorCluster/confirmingLeadershipOnce(_:)``: a leader confirms first, and reads freely while its term lasts.
 package final class ReadConfirmation: Sendable {
   @TaskLocal private static var current: ReadConfirmation?
 
@@ -16,6 +17,8 @@ package final class ReadConfirmation: Sendable {
     case unread
     /// The state of the cluster was confirmed after the group began.
     case confirmed(ObjectIdentifier)
+    /// This member's leadership in this term was confirmed after the group began.
+    case leading(ObjectIdentifier, term: UInt64)
     /// The leader has read without confirmation, always in this term.
     case unconfirmed(ObjectIdentifier, term: UInt64)
     /// The leader has read without confirmation, and did not lead all the time. The reads may be stale.
@@ -32,10 +35,13 @@ package final class ReadConfirmation: Sendable {
   /// The cluster that must confirm reads made without confirmation; nil if each read must be confirmed in advance.
   private let clusterToConfirm: ClusterLog?
   private let groupState: Mutex<ReadGroupState>
+  /// The cluster's ``ClusterLog/forwardedCommitCount`` when the group began.
+  private let forwardedCommitCount: UInt64?
 
   /// - Parameter cluster: nil if each read must be confirmed in advance.
   private init(_ state: ReadState = .unread, _ cluster: ClusterLog? = nil) {
     self.clusterToConfirm = cluster
+    self.forwardedCommitCount = cluster?.forwardedCommitCount
     self.groupState = Mutex(ReadGroupState(state: state, permitsUnconfirmedReads: cluster != nil))
   }
 
@@ -43,9 +49,32 @@ package final class ReadConfirmation: Sendable {
   package static func groupReads<Value, Failure: Error>(
     _ body: () async throws(Failure) -> Value
   ) async throws(Failure) -> Value {
-    // A surrounding group that confirms its reads at the end covers these reads, too.
-    if let current, current.groupState.withLock({ $0.permitsUnconfirmedReads }) { return try await body() }
+    if self.current?.coversInnerGroups == true { return try await body() }
     return try await Self.run(ReadConfirmation(), body).result.get()
+  }
+
+  /// Whether the group confirms its reads at the end, or is the operation of a leader, which sees its own commits.
+  private var coversInnerGroups: Bool {
+    let content: ReadGroupState = self.groupState.withLock { $0 }
+    if content.permitsUnconfirmedReads { return true }
+    if case .leading = content.state { return true }
+    return self.isCurrent && self.clusterToConfirm?.isLeading == true
+  }
+
+  /// Whether the operation's confirmation covers further reads. A follower may not have applied a commit that its
+  /// process has forwarded since, although the process's caches contain it.
+  var isCurrent: Bool {
+    guard let cluster = self.clusterToConfirm, cluster.forwardedCommitCount == self.forwardedCommitCount else {
+      return false
+    }
+    return self.groupState.withLock { $0.state == .confirmed(ObjectIdentifier(cluster)) }
+  }
+
+  /// Runs `body` for a member that has just confirmed that it leads in this term.
+  static func leading<Value, Failure: Error>(
+    _ cluster: ClusterLog, in term: UInt64, _ body: () async throws(Failure) -> Value
+  ) async throws(Failure) -> Value {
+    try await Self.run(ReadConfirmation(.leading(ObjectIdentifier(cluster), term: term)), body).result.get()
   }
 
   /// Runs `body` as a group in which a leader may read without confirmation.
@@ -93,6 +122,7 @@ package final class ReadConfirmation: Sendable {
       // Unconfirmed reads need no change: a leader has the newest state, or finds out at the end that it no longer
       // leads.
       if case .confirmed = content.state { content.state = .unread }
+      if case .leading = content.state { content.state = .over }
     }
   }
 
@@ -133,6 +163,7 @@ package final class ReadConfirmation: Sendable {
   /// reads must be confirmed.
   func requireAdvanceConfirmation() {
     self.groupState.withLock { content in
+      if case .leading = content.state { content.state = .over }
       if content.state != .over { content = ReadGroupState(state: .unread, permitsUnconfirmedReads: false) }
     }
   }
@@ -152,7 +183,7 @@ package final class ReadConfirmation: Sendable {
       switch state {
       case .confirmed, .unread: content = ReadGroupState(state: state, permitsUnconfirmedReads: false)
       case .stale: content.state = .stale
-      case .unconfirmed, .over: break
+      case .leading, .unconfirmed, .over: break
       }
     }
   }
@@ -175,6 +206,7 @@ package final class ReadConfirmation: Sendable {
         return content.state == .unconfirmed(id, term: term)
       }
     case .unconfirmed(let unconfirmed, let former): return unconfirmed == id && former == term()
+    case .leading(let confirmed, let former): return confirmed == id && former == term()
     case .stale, .over: return false
     }
   }
@@ -187,7 +219,7 @@ package final class ReadConfirmation: Sendable {
       switch content.state {
       case .unread, .confirmed: content.state = .confirmed(id)
       case .unconfirmed(let unconfirmed, _): if unconfirmed == id { content.state = .stale }
-      case .stale, .over: break
+      case .leading, .stale, .over: break
       }
     }
   }
@@ -198,7 +230,7 @@ package final class ReadConfirmation: Sendable {
       switch content.state {
       case .unconfirmed(let unconfirmed, let former):
         if unconfirmed == ObjectIdentifier(cluster), former != term { content.state = .stale }
-      case .unread, .confirmed, .stale, .over: break
+      case .unread, .confirmed, .leading, .stale, .over: break
       }
       return content.state != .stale
     } ?? true

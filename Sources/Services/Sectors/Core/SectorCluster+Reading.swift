@@ -22,6 +22,7 @@ extension SectorCluster {
   package func requireLeadingTerm() async throws(SectorError) -> UInt64 { try await self.log.requireLeadingTerm() }
 
   package var isLeading: Bool { self.log.isLeading }
+  package var knowsLeader: Bool { self.replica.leader != nil }
   package var formatLevel: FormatLevel { self.log.formatLevel }
   package var freeze: FreezeState { self.log.freeze }
 
@@ -36,7 +37,7 @@ extension SectorCluster {
   ) async throws(Failure) -> Value {
     let (result, state) = await ReadConfirmation.deferringConfirmation(self.log, owing: nil, body)
     switch state {
-    case .unread, .confirmed, .over: return try result.get()
+    case .unread, .confirmed, .leading, .over: return try result.get()
     case .unconfirmed(_, let term): if await self.log.hasLed(since: term) { return try result.get() }
     case .stale: break
     }
@@ -44,15 +45,34 @@ extension SectorCluster {
     return try await ReadConfirmation.confirmingEachRead(body)
   }
 
+  /// Runs an operation with several commits, which cannot run twice. A leader has applied each of them when it returns,
+  /// so one confirmation covers all reads in its term. Other members confirm each read.
+  package func confirmingLeadershipOnce<Value, Failure: Error>(
+    _ body: () async throws(Failure) -> Value
+  ) async throws(Failure) -> Value {
+    guard let term = self.replica.readyLeadingTerm, await self.log.hasLed(since: term) else { return try await body() }
+    return try await ReadConfirmation.leading(self.log, in: term, body)
+  }
+
+  /// Call this when another member has answered a commit of this process, or has failed to.
+  package func noteForwardedCommit() { self.log.noteForwardedCommit() }
+
   /// Runs a batch for several operations. If they have read without confirmation, all must have done so in the same
   /// term: see ``ReadConfirmation/unconfirmedTerm``. If nothing is committed, each operation confirms its own reads and
   /// those made here. None of the operations may have stale reads: see ``ReadConfirmation/hasPossiblyStaleReads``.
-  package func confirmingReads<Value>(for confirmations: [ReadConfirmation], _ body: () async -> Value) async -> Value {
+  ///
+  /// - Parameter groups: the ``ReadConfirmation/currentDeferred`` of each operation.
+  package func confirmingReads<Value>(for groups: [ReadConfirmation?], _ body: () async -> Value) async -> Value {
+    let confirmations: [ReadConfirmation] = groups.compactMap(\.self)
     guard let unconfirmedTerm = confirmations.first?.unconfirmedTerm else {
+      let isCurrent: Bool = !groups.isEmpty && groups.allSatisfy { $0?.isCurrent == true }
       // These operations do not learn whether something is committed, so their later reads must be confirmed in
       // advance.
       for confirmation in confirmations { confirmation.requireAdvanceConfirmation() }
-      return await self.confirmingReads { () async throws(Never) in await body() }
+      return await self.confirmingReads { () async throws(Never) in
+        if isCurrent { ReadConfirmation.noteConfirmation(of: self.log) }
+        return await body()
+      }
     }
     let (result, state) = await ReadConfirmation.deferringConfirmation(self.log, owing: unconfirmedTerm) {
       () async throws(Never) in

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
+internal import Replication
 internal import SectorStore
 package import Trust
 
@@ -34,7 +35,7 @@ extension SectorCluster {
   /// - Returns: the session's id, 16 bytes.
   package func openSession(owner: TreePath) async throws(SectorError) -> [UInt8] {
     let session = SessionID.random()
-    try await self.storeSession(session, owner: SessionOwner(owner))
+    try await self.storeSession(session, owner: SessionOwner(owner), in: nil)
     return session.bytes
   }
 
@@ -47,7 +48,10 @@ extension SectorCluster {
   @discardableResult
   package func openSession(owner: SessionOwner, adopting adopted: [UInt8]) async throws(SectorError) -> [UInt8] {
     guard let session = SessionID(adopted) else { throw .invalid(field: "session") }
-    try await self.waitUntilCurrent()
+    // If a leader stores the session in the term in which it has found it missing, the entry confirms that read.
+    var term: UInt64? = self.replica.readyLeadingTerm
+    if try self.isSession(session, ownedBy: owner) != nil { term = nil }
+    if term == nil { try await self.waitUntilCurrent() }
     if let isOwned = try self.isSession(session, ownedBy: owner) {
       guard isOwned else { throw .sessionUnknown }
       return adopted
@@ -55,19 +59,19 @@ extension SectorCluster {
     // In a session that is opened again, a retried operation would look new, and be applied twice.
     let wasLost = try self.log.translating(self.store.wasSessionLost(session))
     if wasLost { throw .sessionUnknown }
-    try await self.storeSession(session, owner: owner)
+    try await self.storeSession(session, owner: owner, in: term)
     // Another call may have opened the session first. The first one to open it owns it.
     guard try self.isSession(session, ownedBy: owner) != false else { throw .sessionUnknown }
     return adopted
   }
 
-  private func storeSession(_ session: SessionID, owner: SessionOwner) async throws(SectorError) {
+  private func storeSession(_ session: SessionID, owner: SessionOwner, in term: UInt64?) async throws(SectorError) {
     _ = try await self.requireLeadingTerm()
     var change = Change()
     change.sessionsOpened = [
       .init(session: session, owner: owner.bytes, openedAt: self.now() / 1_000_000_000)
     ]
-    try await self.log.waitUntilDurable(self.log.propose(change, in: nil))
+    try await self.log.waitUntilDurable(self.log.propose(change, in: term))
   }
 
   /// Returns nil if the session does not exist.

@@ -21,7 +21,7 @@ struct CallContext: Sendable {
   {
     func runConfirmed() async -> Value {
       guard let member else { return await work() }
-      return await member.confirmingReads(for: calls.compactMap(\.confirmation)) { await work() }
+      return await member.confirmingReads(for: calls.map(\.confirmation)) { await work() }
     }
     // One batch can mix requests that must finish here with requests that could be redirected.
     return await WriteForwardingVolume.$forwardsToLeader.withValue(calls.contains { $0.forwardsCommitToLeader }) {

@@ -67,13 +67,16 @@ struct WriteForwardingVolume: Volume {
 
   func perform(_ commit: Commit, by committer: VerifiedCredential) async throws(SectorError) -> CommitSuccess {
     let confirmation = ReadConfirmation.currentDeferred.flatMap { $0.unconfirmedTerm == nil ? nil : $0 }
+    let mayBeApplied: Bool
     do throws(SectorError) { return try await self.own.perform(commit, by: committer) } catch {
       switch error {
-      case .notLeader: return try await self.leader().perform(commit, by: committer)
-      case .leadershipLost: break
+      case .notLeader: mayBeApplied = false
+      case .leadershipLost: mayBeApplied = true
       default: throw error
       }
     }
+    defer { (self.own as? SectorCluster)?.noteForwardedCommit() }
+    guard mayBeApplied else { return try await self.leader().perform(commit, by: committer) }
     do throws(SectorError) { return try await self.repeatAtLeader(commit, by: committer, confirmation) } catch {
       // This error would promise that nothing was done.
       if case .notLeader = error { throw .leadershipLost }
