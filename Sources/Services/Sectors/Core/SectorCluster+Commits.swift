@@ -110,6 +110,7 @@ extension SectorCluster {
     begun.proposals = .success(proposals)
     begun.log = begun.span.map { self.beginLogSpan($0, commits.count) }
     self.replica.flush()
+    if case .waiting? = proposals.last { ProposalSignal.receiver?.yield() }
     return begun
   }
 
