@@ -260,7 +260,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       let response = try await self.performCall(request, context, self.readInOneMessage(_:_:))
       return try await write(.other(response))
     }
-    var (reader, bytes) = try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
+    var (reader, bytes) = try await self.performCall(request, context) {
+      request, caller async throws(FilesystemError) in
       try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
         let count = min(request.byteCount(in: reader.info), UInt64(Self.readByteCount))
         return try await reader.reading(offset: request.offset, count: Int(count))
@@ -433,13 +434,13 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         let request = OperationContext(caller: caller)
         let (setting, file) = (isLast ? attributes : nil, offset == nil ? nil : info?.fileID)
         info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
-try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
-          if offset == nil, info == nil, case .path(let path) = path {
-            return try await self.append(step, to: path, mode: mode, unix: header.requestedUnix, request)
+          try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
+            if offset == nil, info == nil, case .path(let path) = path {
+              return try await self.append(step, to: path, mode: mode, unix: header.requestedUnix, request)
+            }
+            // Another file may have taken the name since the first step. The rest would damage it.
+            return try await self.writeAtomically(step, to: path, at: offset, setting: setting, in: file, request)
           }
-          // Another file may have taken the name since the first step. The rest would damage it.
-          return try await self.writeAtomically(step, to: path, at: offset, setting: setting, in: file, request)
-}
         }
         if isLast { attributes = nil }
         offset? += UInt64(step.count)

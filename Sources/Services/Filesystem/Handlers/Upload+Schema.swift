@@ -47,11 +47,11 @@ extension Uploads {
   ) async throws(FilesystemError) -> Upload {
     let modified: Int128? = try header.requestedModificationTime
     var upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
-try await self.beginUpload(
-      WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
-      mustBeNew: header.writeMode == .create, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
-      request)
-}
+      try await self.beginUpload(
+        WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
+        mustBeNew: header.writeMode == .create, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
+        request)
+    }
     upload.modificationTime = modified
     if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
     // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
