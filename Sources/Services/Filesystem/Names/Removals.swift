@@ -111,6 +111,9 @@ package struct Removals: Sendable {
     let place = try await self.core.resolvedPath(
       of: path, for: request.caller, follow: false, entersLastEvenIfDelegated: true, needsMember: true)
     guard place.found?.entry?.type == .credential else {
+      // The options of the walk matter only at a directory that another cluster serves.
+      let isLocal: Bool = place.wayRecords.allSatisfy { $0.attributes.part.servedByGeneration == nil }
+      if isLocal, !place.wayRecords.isEmpty, place.path == path.fileReference.path { return place }
       return try await self.core.resolvedPath(of: path, for: request.caller, follow: false)
     }
     _ = try await self.core.requireMember()
