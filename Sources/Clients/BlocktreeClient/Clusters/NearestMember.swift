@@ -23,6 +23,7 @@ final class NearestMember: Sendable {
   /// A near process that needs longer for a connection hangs.
   private static let dialTimeout: Duration = .seconds(1)
 
+  let leasedLogIndex: LeasedLogIndex = LeasedLogIndex()
   private let pool: ConnectionPool
   private let probe: DistanceProbe
   private let state: Mutex<State> = Mutex(State())

@@ -25,6 +25,30 @@ extension FilesystemServiceHandler {
     }
   }
 
+  /// Lists a directory, and some below it if the request asks for that.
+  func listAhead(
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity
+  ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
+    guard request.hasAhead, request.hasLease, request.withInfo, request.cursor.isEmpty, !request.trash,
+      let lease = try self.parts.leases.beginLeasedRead(request.lease, caller)
+    else { return try await self.list(request, caller) }
+    let (requested, ahead) = try await TreeListings(listings: self.parts.listings).list(
+      FileReference(request), count: request.entryCountMax, guessing: ListingGuesses(request.ahead), lease: lease,
+      for: caller)
+    return .with {
+      $0.entries = requested.page.entries.map(\.message)
+      ($0.nextCursor, $0.isStale) = (Data(requested.page.next), requested.page.isStale)
+      if let grant = requested.grant { $0.lease = grant.message }
+      $0.ahead = ahead.map { listing in
+        .with {
+          $0.names = listing.names.map(\.description)
+          $0.entries = listing.page.entries.map(\.message)
+          if let grant = listing.grant { $0.lease = grant.message }
+        }
+      }
+    }
+  }
+
   package func holdLeases(
     request: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>,
     response: RPCWriter<Blocktree_V1_HoldLeasesResponse>, context: ServerContext

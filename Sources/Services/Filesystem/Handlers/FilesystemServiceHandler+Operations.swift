@@ -69,12 +69,10 @@ extension FilesystemServiceHandler {
   func list(
     _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
-    let pageSizeMax = 1_000
-    let pageSize = Int(request.pageSize)
-    guard pageSize <= pageSizeMax else { throw .tooLarge("page_size", limit: pageSizeMax, found: pageSize) }
+    let count: Int = try request.entryCountMax
     let lease = request.hasLease && !request.trash ? try self.parts.leases.beginLeasedRead(request.lease, caller) : nil
     let page = try await self.parts.listings.list(
-      FileReference(request), after: Array(request.cursor), count: pageSize == 0 ? pageSizeMax : pageSize,
+      FileReference(request), after: Array(request.cursor), count: count,
       withInfo: request.withInfo, inTrash: request.trash, lease: lease, for: caller)
     return .with {
       $0.entries = page.entries.map(\.message)
@@ -87,7 +85,7 @@ extension FilesystemServiceHandler {
   package func list(
     request: Blocktree_V1_ListRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListResponse {
-    try await self.performCall(request, context, self.list(_:_:))
+    try await self.performCall(request, context, self.listAhead(_:_:))
   }
 
   func makeDirectory(
@@ -413,7 +411,10 @@ extension FilesystemServiceHandler {
       let version = request.knownVersion == 0 ? nil : Version(request.knownVersion)
       return try await self.openFiles.reader(file, since: version, for: caller)
     }
-    return try await self.parts.reads.openForReading(FileReference(request), for: caller)
+    return try await self.parts.leases.readingLeasedContent(after: request.leasedLogIndex) {
+      () async throws(FilesystemError) -> FileReader in
+      try await self.parts.reads.openForReading(FileReference(request), for: caller)
+    }
   }
 
   /// Writes bytes in one atomic step.
@@ -454,6 +455,17 @@ enum WriteTarget {
     get throws(FilesystemError) {
       guard case .path(let path) = self else { throw .invalid(field: "open_file") }
       return path
+    }
+  }
+}
+
+extension Blocktree_V1_ListRequest {
+  /// The most entries of the requested page.
+  var entryCountMax: Int {
+    get throws(FilesystemError) {
+      let (count, limit): (Int, Int) = (Int(self.pageSize), Listings.pageEntryCountMax)
+      guard count <= limit else { throw .tooLarge("page_size", limit: limit, found: count) }
+      return count == 0 ? limit : count
     }
   }
 }

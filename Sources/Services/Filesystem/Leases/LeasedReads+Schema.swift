@@ -29,6 +29,7 @@ extension LeaseGrant {
   var message: Blocktree_V1_LeaseGrant {
     .with {
       $0.directory = self.directory.message
+      $0.logIndex = self.logIndex
       $0.isUsable = self.isUsable
       $0.coversAbsentNames = self.coversAbsentNames
       $0.uncoveredNames = self.uncoveredNames.map(\.message)

@@ -45,41 +45,59 @@ struct LeasedReads: Sendable {
         }
       }
       var grant: LeaseGrant?
-      if let directory {
-        grant = await self.grant(
+      if let directory,
+        let read = self.leasedRead(
           lease, of: directory, at: place, named: file, files: record.map { [$0.fileID] } ?? [], for: caller)
+      {
+        grant = await self.grant(lease, for: read)
       }
       guard record != nil || grant != nil else { throw .notFound }
       return (record.map { self.core.info(of: $0, key: place.found?.state.key).seen(by: caller, place.access) }, grant)
     }
   }
 
-  /// Leases a directory for the result of a read; nil if the caller cannot have a lease.
+  func grant(_ lease: LeaseRequest, for read: LeasedRead) async -> LeaseGrant? {
+    await self.core.member?.leases.grant([read], waits: lease.waits).first ?? nil
+  }
+
+  /// Runs a read of content that the caller knows from a lease. It may see a state up to two seconds old.
+  ///
+  /// - Parameter logIndex: the entry of the log that the read must see; 0 for an ordinary read.
+  func readingLeasedContent<Value>(
+    after logIndex: UInt64, _ read: () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    guard logIndex > 0, let member = self.core.member else { return try await read() }
+    return try await self.core.confirmingReads { () async throws(FilesystemError) -> Value in
+      await member.leaseStreams.relyOnLeases(upTo: logIndex)
+      return try await read()
+    }
+  }
+
+  /// Describes a read of a directory to the sector service; nil if the caller may not have a lease.
   ///
   /// - Parameters:
   ///   - place: the directory, or a name in it.
   ///   - reference: how the request has named that place.
   ///   - files: the files in the result.
-  func grant(
+  func leasedRead(
     _ lease: LeaseRequest, of directory: InodeRecord, at place: ResolvedPath, named reference: FileReference,
     files: [FileID], for caller: CallerIdentity
-  ) async -> LeaseGrant? {
+  ) -> LeasedRead? {
     // Recalls reveal when files in the directory change, as a watch does.
     guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
       place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
     else { return nil }
     // No recall would report the change of a symbolic link on the way, or of a directory in another cluster. For the
     // home and the directories above it, see `rulesAboveLeases(for:)`.
-    guard reference.fileByID != nil || place.path == reference.path,
+    guard reference.fileByID != nil || place.path == reference.path, directory.fileID.generation == member.generation,
       place.way.dropFirst().allSatisfy({ $0.fileID.generation == member.generation })
     else { return nil }
     let credential = Set([principal, caller.credentialPath ?? principal]).sorted().compactMap {
       member.credentials.entry($0)?.fileID
     }
-    let read = LeasedRead(
+    return LeasedRead(
       of: directory.fileID, dependingOn: credential + place.directories, files: files, ticket: lease.ticket,
       for: lease.holder)
-    return await member.leases.grant(read, waits: lease.waits)
   }
 
   /// The versions of the permissions and names of the home and the directories above it, which other clusters store.

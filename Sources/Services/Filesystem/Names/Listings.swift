@@ -23,6 +23,26 @@ package struct Listings: Sendable {
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
     lease: LeaseRequest? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
+    let page: Page = try await self.page(
+      of: path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, for: caller)
+    guard let lease, let read = page.leasedRead else { return (page.entries, page.next, page.isStale, nil) }
+    return (page.entries, page.next, page.isStale, await self.leases.grant(lease, for: read))
+  }
+
+  /// A page whose lease is not granted yet.
+  struct Page: Sendable {
+    var entries: [ListedEntry]
+    var next: [UInt8]
+    var isStale: Bool
+    /// Nil if the caller has not asked for a lease, or may not have one.
+    var leasedRead: LeasedRead?
+  }
+
+  /// - Parameter onlyIfLast: whether to save the work for a page that others follow. It has no entries then.
+  func page(
+    of path: some FileReferenceConvertible, after cursor: [UInt8] = [], count: Int, withInfo: Bool = true,
+    inTrash: Bool = false, onlyIfLast: Bool = false, lease: LeaseRequest?, for caller: CallerIdentity
+  ) async throws(FilesystemError) -> Page {
     var start: DirectoryCursor?
     if !cursor.isEmpty {
       start = DirectoryCursor(bytes: cursor)
@@ -58,6 +78,7 @@ package struct Listings: Sendable {
     // Redirect if other processes serve this directory: they also describe its files.
     try await self.core.redirectIfServedElsewhere(
       known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
+    if onlyIfLast, let next = page.next { return Page(entries: [], next: next.bytes, isStale: isStale) }
     var items: [PathComponent: TrashItem] = [:]
     if inTrash {
       items = try await self.trash.items(
@@ -95,14 +116,14 @@ package struct Listings: Sendable {
       }
       entries.append(listed)
     }
-    var grant: LeaseGrant?
-    if let lease {
-      grant = await self.leases.grant(
-        lease, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
+    let read: LeasedRead? = lease.flatMap {
+      self.leases.leasedRead(
+        $0, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
     }
-    return (entries, next?.bytes ?? [], isStale, grant)
+    return Page(entries: entries, next: next?.bytes ?? [], isStale: isStale, leasedRead: read)
   }
 
+  static let pageEntryCountMax: Int = 1_000
   /// Estimated size limit of a page, in bytes.
   package static let listingPageByteCountMax = 1 << 20
 

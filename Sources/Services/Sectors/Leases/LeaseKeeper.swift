@@ -150,27 +150,56 @@ package final class LeaseKeeper: Sendable {
 
   /// Call this before a read whose result should get a lease. Nil if this member does not lead.
   package func makeTicket() -> LeaseTicket? {
-    self.replica.readyLeadingTerm.map { LeaseTicket(term: $0, start: self.now()) }
+    self.replica.readyLeadingTerm.map {
+      LeaseTicket(term: $0, start: self.now(), logIndex: self.replica.store.appliedIndex.rawValue)
+    }
   }
 
-  /// Grants a lease for the result of a read; nil if the holder cannot have one now.
+  /// Whether a read may list another directory that the holder has not asked for.
+  package func hasTimeForGuess(_ ticket: LeaseTicket) -> Bool {
+    self.now() - ticket.start < LeaseLimits.guessingTimeMax
+  }
+
+  /// See ``LeaseTable/welcomesGuess(of:files:at:)``.
+  package func welcomesGuess(of read: LeasedRead, files: [FileID]) -> Bool {
+    self.state.withLock { $0.table.welcomesGuess(of: read, files: files, at: self.now()) }
+  }
+
+  /// Grants leases for the results of reads with one holder and ticket; nil for those that it cannot have now.
   ///
-  /// - Parameter waits: whether to wait until the cluster has stored the lease.
-  package func grant(_ read: LeasedRead, waits: Bool) async -> LeaseGrant? {
+  /// - Parameter waits: whether to wait until the cluster has stored the leases. This shares its round trip with the
+  ///   confirmation of the reads, so the caller should read nothing afterwards.
+  package func grant(_ reads: [LeasedRead], waits: Bool) async -> [LeaseGrant?] {
     // A write that finds no space would make this member hand over its leadership.
-    guard read.directory.generation == self.generation, !self.replica.store.isAlmostOutOfSpace,
-      var grant = self.update({ $0.grant(read, at: self.now()) })
-    else { return nil }
-    func isStored(_ state: State) -> Bool {
-      state.table.term == read.ticket.term
-        && state.table.isStored(read.directory.inode, path: read.path, for: read.holder)
+    guard let first = reads.first, reads.allSatisfy({ $0.directory.generation == self.generation }),
+      !self.replica.store.isAlmostOutOfSpace
+    else { return reads.map { _ in nil } }
+    var (grants, hasProposed): ([LeaseGrant?], Bool) = self.update { table in
+      let grants: [LeaseGrant?] = table.grant(reads, at: self.now())
+      return (grants, !table.effects.isEmpty)
     }
-    let (wasStored, write) = self.state.withLock { (isStored($0), $0.writes[read.holder]?.task) }
-    grant.isUsable = wasStored
-    guard !wasStored, waits, let write else { return grant }
+    /// Returns whether all leases are usable.
+    func markUsable(in table: LeaseTable) -> Bool {
+      for (index, read) in reads.enumerated() {
+        grants[index]?.isUsable =
+          table.term == read.ticket.term && table.isStored(read.directory.inode, path: read.path, for: read.holder)
+      }
+      return grants.allSatisfy { $0?.isUsable != false }
+    }
+    let write: Task<Void, Never>? = self.state.withLock {
+      markUsable(in: $0.table) ? nil : $0.writes[first.holder]?.task
+    }
+    guard waits, let write else { return grants }
+    // A write that began before the reads proves nothing about them. If this fails, the whole operation is retried.
+    if !hasProposed { try? await ReadConfirmation.confirm() }
     await write.value
-    grant.isUsable = self.state.withLock { isStored($0) }
-    return grant
+    if self.state.withLock({ markUsable(in: $0.table) }), hasProposed, let group = ReadConfirmation.currentDeferred,
+      group.unconfirmedTerm == first.ticket.term
+    {
+      // Like any commit in their term, the write has confirmed the reads.
+      group.requireAdvanceConfirmation()
+    }
+    return grants
   }
 
   // MARK: Commits

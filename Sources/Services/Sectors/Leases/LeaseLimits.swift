@@ -7,6 +7,12 @@ package enum LeaseLimits {
   /// How long after a change the leader grants no lease for the changed data. Further changes in this time need no
   /// recall.
   package static let quietTime = Duration.milliseconds(200)
+  /// How long after a change in a directory it is not leased ahead of its use.
+  static let quietTimeForGuesses: Duration = .seconds(1)
+  /// How long a read may list further directories. It must end well within ``readDurationMax``.
+  static let guessingTimeMax: Duration = .milliseconds(500)
+  /// How long after catching up a member serves leased content, and so may miss the removal of a permission.
+  static let catchUpValidity: Duration = .seconds(2)
   /// The longest time between the beginning of a read and the grant of a lease for its result.
   static let readDurationMax = Duration.seconds(2)
   /// A holder that takes longer to confirm a recall loses the leases that the recall concerns.

@@ -11,12 +11,25 @@ package final class LeaseStreams: Sendable {
   private let log: ClusterLog
   private let leases: LeaseKeeper
   private let formatLevels: FormatLevels
+  private let recentCatchUp: RecentCatchUp
   private let leaseSupport: Mutex<LeaseSupport> = Mutex(LeaseSupport())
 
   init(log: ClusterLog, leases: LeaseKeeper, formatLevels: FormatLevels) {
     self.log = log
     self.leases = leases
     self.formatLevels = formatLevels
+    self.recentCatchUp = RecentCatchUp(now: log.monotonicNow) {
+      log.replica.appliedIndex
+    } catchUp: {
+      (try? await ReadConfirmation.confirmingEachRead { try await log.waitUntilCurrent() }) != nil
+    }
+  }
+
+  /// Spares the present group of reads its confirmation, if this member is recent enough for a holder's leases.
+  ///
+  /// - Parameter logIndex: the largest ``LeaseGrant/logIndex`` that the holder has got.
+  package func relyOnLeases(upTo logIndex: UInt64) async {
+    if await self.recentCatchUp.covers(logIndex) { ReadConfirmation.noteConfirmation(of: self.log) }
   }
 
   /// Sets how this member asks the others for their format levels. Without that, a cluster of several members grants no

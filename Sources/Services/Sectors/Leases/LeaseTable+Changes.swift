@@ -51,7 +51,7 @@ extension LeaseTable {
       self.holders[id]?.hasFact == true
     else { return }
     self.movedInodes[change.subject.inode, default: [:]][id] = expiry
-    for directory in change.newDirectories { self.addToSummary(directory, path: [], of: id) }
+    self.addToSummary(change.newDirectories.map { ($0, []) }, of: id)
   }
 
   /// The holders of leases that can cover the changed data, each with the directories of these leases.

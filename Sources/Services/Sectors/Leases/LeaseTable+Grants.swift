@@ -4,9 +4,29 @@ package import Inodes
 internal import Trust
 
 extension LeaseTable {
-  /// Grants a lease for the result of a read; nil if the holder cannot have one now. The lease is usable once
-  /// ``isStored(_:path:for:)``.
-  mutating func grant(_ read: LeasedRead, at now: Instant) -> LeaseGrant? {
+  /// Grants leases for the results of reads of one holder, with at most one write of its summary. A lease is nil if the
+  /// holder cannot have it now, and usable once ``isStored(_:path:for:)``.
+  mutating func grant(_ reads: [LeasedRead], at now: Instant) -> [LeaseGrant?] {
+    let grants: [LeaseGrant?] = reads.map { self.grantWithoutStoring($0, at: now) }
+    let granted: [LeasedRead] = zip(reads, grants).compactMap { $1 == nil ? nil : $0 }
+    if let id = granted.first?.holder { self.addToSummary(granted.map { ($0.directory.inode, $0.path) }, of: id) }
+    return grants
+  }
+
+  /// Whether to lease a directory that the holder has not asked for. Such a lease must not delay a writer that is at
+  /// work there, nor take the room of requested leases.
+  ///
+  /// - Parameter files: its entries, except for directories, whose descriptions change with the work below them.
+  func welcomesGuess(of read: LeasedRead, files: [FileID], at now: Instant) -> Bool {
+    let subjects: [CachedDataChange.Subject] =
+      [.init(.absentNames, of: read.directory.inode)] + files.map { .init(.description, of: $0.inode) }
+    let start: Instant = now - LeaseLimits.quietTimeForGuesses
+    return self.leaseCount < LeaseLimits.leasesMax / 2
+      && self.mayGetLease(read.holder, of: read.directory.inode, at: now)
+      && !subjects.contains { self.recentChanges.hasChange(of: $0, since: start, unknownTo: read.holder) }
+  }
+
+  private mutating func grantWithoutStoring(_ read: LeasedRead, at now: Instant) -> LeaseGrant? {
     let (id, start, directory) = (read.holder, read.ticket.start, read.directory.inode)
     guard read.ticket.term == self.term, now - start <= LeaseLimits.readDurationMax, self.unrecordedChangeCount == 0,
       self.lastUnrecordedChangeEnd.map({ $0 < start }) ?? true, self.mayGetLease(id, of: directory, at: now)
@@ -21,6 +41,7 @@ extension LeaseTable {
     let quietStart = start - LeaseLimits.quietTime
     var grant = LeaseGrant(
       directory: read.directory, coversAbsentNames: !hasChanged(.absentNames, of: directory, since: quietStart))
+    grant.logIndex = read.ticket.logIndex
     for file in read.files {
       let isRemote = file.generation != read.directory.generation
       if isRemote || hasChanged(.names, of: file.inode, since: start) { grant.uncoveredNames.append(file) }
@@ -54,15 +75,18 @@ extension LeaseTable {
       self.holdersByDirectory[directory, default: []].insert(id)
     }
     self.holders[id]?.leaseEnds[directory] = nil
-    self.addToSummary(directory, path: path, of: id)
   }
 
-  mutating func addToSummary(_ directory: InodeNumber, path: [InodeNumber], of id: LeaseHolderID) {
-    guard !self.isStored(directory, path: path, for: id), let holder = self.holders[id] else { return }
-    if holder.unfinishedWriteCount > 0, holder.proposed.contains(directory, path: path) { return }
+  mutating func addToSummary(_ leases: [(directory: InodeNumber, path: [InodeNumber])], of id: LeaseHolderID) {
+    guard let holder = self.holders[id] else { return }
+    let missing: [(directory: InodeNumber, path: [InodeNumber])] = leases.filter { directory, path in
+      !holder.stored.contains(directory, path: path)
+        && !(holder.unfinishedWriteCount > 0 && holder.proposed.contains(directory, path: path))
+    }
+    guard let first = missing.first else { return }
     var summary = holder.proposed
-    summary.insert(directory, path: path)
-    summary.insertSuccessorsIfSequential(of: directory)
+    summary.insertSuccessorsIfSequential(of: first.directory)
+    for (directory, path) in missing { summary.insert(directory, path: path) }
     self.store(summary, of: id)
   }
 }
@@ -71,6 +95,8 @@ extension LeaseTable {
 package struct LeaseTicket: Sendable {
   let term: UInt64
   let start: ContinuousClock.Instant
+  /// The last entry that the leader had applied then.
+  var logIndex: UInt64 = 0
 }
 
 /// A finished read of a directory, or of files in it.
@@ -103,4 +129,6 @@ package struct LeaseGrant: Hashable, Sendable {
   package var coversAbsentNames: Bool
   package var uncoveredNames: [FileID] = []
   package var uncoveredDescriptions: [FileID] = []
+  /// A member that has applied this entry has the covered data, and its permissions.
+  package var logIndex: UInt64 = 0
 }

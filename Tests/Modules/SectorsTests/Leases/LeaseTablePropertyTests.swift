@@ -212,7 +212,7 @@ private struct LeaseModel {
   private mutating func finishRead(by index: Int) {
     guard let position = self.holders[index].reads.indices.randomElement(using: &self.random) else { return }
     let (read, data) = self.holders[index].reads.remove(at: position)
-    guard let grant = self.table.grant(read, at: self.now),
+    guard let grant = self.table.grant([read], at: self.now)[0],
       self.table.isStored(read.directory.inode, path: read.path, for: read.holder)
     else { return }
     for datum in data {

@@ -26,6 +26,39 @@ struct LeaseTableTests {
     #expect(leader.grant(10, to: ann) == nil)
   }
 
+  private func read(of directory: InodeNumber, at leader: TestLeaseLeader) -> LeasedRead {
+    let ticket = LeaseTicket(term: 1, start: leader.now)
+    return LeasedRead(of: .local(directory), dependingOn: [], files: [], ticket: ticket, for: ann)
+  }
+
+  @Test("The leases of one call need one write together, and are recalled like others")
+  func manyLeases() throws {
+    var leader = try TestLeaseLeader(leasing: [], to: ann)
+    let reads = (1...50).map { self.read(of: InodeNumber(UInt64($0) * 10), at: leader) }
+    for writeCount in [1, 0] {
+      let grants = leader.table.grant(reads, at: leader.now)
+      #expect(!grants.contains(nil))
+      #expect(leader.finishWrites(succeeding: true) == writeCount)
+    }
+    for read in reads { #expect(leader.table.isStored(read.directory.inode, path: read.path, for: ann)) }
+    #expect(leader.change(CachedDataChange(.absentNames, of: 500, in: [500])).count == 1)
+  }
+
+  @Test("A directory in which others work is not leased ahead of its use")
+  func guesses() throws {
+    var leader = try TestLeaseLeader(leasing: [], to: ann)
+    func isWelcome() -> Bool {
+      leader.table.welcomesGuess(of: self.read(of: 10, at: leader), files: [.local(20)], at: leader.now)
+    }
+    for change in [description, CachedDataChange(.absentNames, of: 10, in: [10], by: bob)] {
+      _ = leader.change(change)
+      leader.pass(LeaseLimits.quietTimeForGuesses)
+      #expect(!isWelcome())
+      leader.pass(.milliseconds(1))
+      #expect(isWelcome())
+    }
+  }
+
   @Test("A read gets no lease if it is slow, too deep, or from another term")
   func refusedReads() throws {
     var leader = try TestLeaseLeader(leasing: [10], to: ann)
@@ -37,7 +70,7 @@ struct LeaseTableTests {
     #expect(leader.grant(10, below: above + [3], to: ann) == nil)
     let ticket = LeaseTicket(term: 0, start: leader.now)
     let read = LeasedRead(of: .local(10), dependingOn: [], files: [], ticket: ticket, for: ann)
-    #expect(leader.table.grant(read, at: leader.now) == nil)
+    #expect(leader.table.grant([read], at: leader.now) == [nil])
   }
 
   @Test("A read that overlaps with a change from before the first holder gets no lease")

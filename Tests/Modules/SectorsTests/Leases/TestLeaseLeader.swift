@@ -45,7 +45,7 @@ struct TestLeaseLeader {
     let read = LeasedRead(
       of: .local(directory), dependingOn: above.map(FileID.local), files: files,
       ticket: LeaseTicket(term: 1, start: start ?? self.now), for: holder)
-    return self.table.grant(read, at: self.now)
+    return self.table.grant([read], at: self.now)[0]
   }
 
   /// Announces a change, and ends it at once. Returns the numbers of the recalls that it must wait for.
