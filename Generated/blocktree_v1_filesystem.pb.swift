@@ -1077,12 +1077,80 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
   public mutating func clearLease() {self._lease = nil}
 
+  /// Asks for leased listings of directories below, too. Needs `lease` and `with_info`, and is ignored with `cursor` or
+  /// `trash`, in a Session, and by earlier releases.
+  public var ahead: Blocktree_V1_ListingsAhead {
+    get {_ahead ?? Blocktree_V1_ListingsAhead()}
+    set {_ahead = newValue}
+  }
+  /// Returns true if `ahead` has been explicitly set.
+  public var hasAhead: Bool {self._ahead != nil}
+  /// Clears the value of `ahead`. Subsequent reads from it will return its default value.
+  public mutating func clearAhead() {self._ahead = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _known: Blocktree_V1_KnownFile? = nil
   fileprivate var _lease: Blocktree_V1_LeaseRequest? = nil
+  fileprivate var _ahead: Blocktree_V1_ListingsAhead? = nil
+}
+
+/// Limits the directories that a process lists ahead of their use. The requested page counts towards each limit, but is
+/// never cut by them. A larger value than the maximum stands for the maximum.
+///
+/// The process prefers directories with few siblings on their way, so it follows narrow chains deeply. It leaves out
+/// those that have changed in the last second, that need several pages, or of which the caller cannot have a lease.
+public nonisolated struct Blocktree_V1_ListingsAhead: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Maximum number of directories, at most 256.
+  public var directoryCount: UInt32 = 0
+
+  /// Maximum number of entries, at most 4,096.
+  public var entryCount: UInt32 = 0
+
+  /// Maximum estimated size in bytes, at most 1 MiB.
+  public var byteCount: UInt32 = 0
+
+  /// The only entry of the requested page to descend into; empty for all.
+  public var toward: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// All entries of a directory that was listed ahead.
+public nonisolated struct Blocktree_V1_ListingAhead: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The names that lead from the requested directory to this one.
+  public var names: [String] = []
+
+  /// The entries, as List would give them.
+  public var entries: [Blocktree_V1_DirectoryEntry] = []
+
+  /// The lease of the directory.
+  public var lease: Blocktree_V1_LeaseGrant {
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
 }
 
 /// Answers List.
@@ -1109,6 +1177,9 @@ public nonisolated struct Blocktree_V1_ListResponse: Sendable {
   public var hasLease: Bool {self._lease != nil}
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
   public mutating func clearLease() {self._lease = nil}
+
+  /// The directories that were listed ahead, parents first.
+  public var ahead: [Blocktree_V1_ListingAhead] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1532,6 +1603,11 @@ public nonisolated struct Blocktree_V1_ReadRequest: Sendable {
   /// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`. Earlier releases
   /// ignore this field, and read `length` bytes.
   public var findsHoles: Bool = false
+
+  /// For a file whose description a lease covers: the largest `LeaseGrant.log_index` that the holder has got. A member
+  /// that has applied this entry, and was current within the last two seconds, answers without asking the others. The
+  /// holder must compare the answer's content token and version with its own. Ignored if 0, or with `open_file`.
+  public var leasedLogIndex: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4403,6 +4479,9 @@ public nonisolated struct Blocktree_V1_LeaseGrant: Sendable {
   /// The files whose descriptions the lease does not cover.
   public var uncoveredDescriptions: [Blocktree_V1_FileId] = []
 
+  /// A member that has applied this entry of the log has the covered data, and its permissions. 0 in earlier releases.
+  public var logIndex: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -5260,7 +5339,7 @@ nonisolated extension Blocktree_V1_HeldKey: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ListRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}cursor\0\u{3}page_size\0\u{3}with_info\0\u{1}known\0\u{1}trash\0\u{1}lease\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}cursor\0\u{3}page_size\0\u{3}with_info\0\u{1}known\0\u{1}trash\0\u{1}lease\0\u{1}ahead\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5275,6 +5354,7 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
       case 5: try { try decoder.decodeSingularMessageField(value: &self._known) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.trash) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._ahead) }()
       default: break
       }
     }
@@ -5306,6 +5386,9 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._lease {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     } }()
+    try { if let v = self._ahead {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5317,6 +5400,96 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
     if lhs._known != rhs._known {return false}
     if lhs.trash != rhs.trash {return false}
     if lhs._lease != rhs._lease {return false}
+    if lhs._ahead != rhs._ahead {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ListingsAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ListingsAhead"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}directory_count\0\u{3}entry_count\0\u{3}byte_count\0\u{1}toward\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.directoryCount) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.entryCount) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.byteCount) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.toward) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.directoryCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.directoryCount, fieldNumber: 1)
+    }
+    if self.entryCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.entryCount, fieldNumber: 2)
+    }
+    if self.byteCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.byteCount, fieldNumber: 3)
+    }
+    if !self.toward.isEmpty {
+      try visitor.visitSingularStringField(value: self.toward, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ListingsAhead, rhs: Blocktree_V1_ListingsAhead) -> Bool {
+    if lhs.directoryCount != rhs.directoryCount {return false}
+    if lhs.entryCount != rhs.entryCount {return false}
+    if lhs.byteCount != rhs.byteCount {return false}
+    if lhs.toward != rhs.toward {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ListingAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ListingAhead"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}names\0\u{1}entries\0\u{1}lease\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.names) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.names.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.names, fieldNumber: 1)
+    }
+    if !self.entries.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.entries, fieldNumber: 2)
+    }
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ListingAhead, rhs: Blocktree_V1_ListingAhead) -> Bool {
+    if lhs.names != rhs.names {return false}
+    if lhs.entries != rhs.entries {return false}
+    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5324,7 +5497,7 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ListResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{1}lease\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{1}lease\0\u{1}ahead\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5336,6 +5509,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
       case 2: try { try decoder.decodeSingularBytesField(value: &self.nextCursor) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isStale) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.ahead) }()
       default: break
       }
     }
@@ -5358,6 +5532,9 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     try { if let v = self._lease {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    if !self.ahead.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.ahead, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5366,6 +5543,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.nextCursor != rhs.nextCursor {return false}
     if lhs.isStale != rhs.isStale {return false}
     if lhs._lease != rhs._lease {return false}
+    if lhs.ahead != rhs.ahead {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5845,7 +6023,7 @@ nonisolated extension Blocktree_V1_MakeLinkResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ReadRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}offset\0\u{1}length\0\u{3}open_file\0\u{3}known_version\0\u{1}known\0\u{3}finds_holes\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}offset\0\u{1}length\0\u{3}open_file\0\u{3}known_version\0\u{1}known\0\u{3}finds_holes\0\u{3}leased_log_index\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5860,6 +6038,7 @@ nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProt
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.knownVersion) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._known) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.findsHoles) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.leasedLogIndex) }()
       default: break
       }
     }
@@ -5891,6 +6070,9 @@ nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProt
     if self.findsHoles != false {
       try visitor.visitSingularBoolField(value: self.findsHoles, fieldNumber: 7)
     }
+    if self.leasedLogIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leasedLogIndex, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5902,6 +6084,7 @@ nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.knownVersion != rhs.knownVersion {return false}
     if lhs._known != rhs._known {return false}
     if lhs.findsHoles != rhs.findsHoles {return false}
+    if lhs.leasedLogIndex != rhs.leasedLogIndex {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9991,7 +10174,7 @@ nonisolated extension Blocktree_V1_LeaseRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_LeaseGrant: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".LeaseGrant"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{3}is_usable\0\u{3}covers_absent_names\0\u{3}uncovered_names\0\u{3}uncovered_descriptions\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{3}is_usable\0\u{3}covers_absent_names\0\u{3}uncovered_names\0\u{3}uncovered_descriptions\0\u{3}log_index\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -10004,6 +10187,7 @@ nonisolated extension Blocktree_V1_LeaseGrant: SwiftProtobuf.Message, SwiftProto
       case 3: try { try decoder.decodeSingularBoolField(value: &self.coversAbsentNames) }()
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.uncoveredNames) }()
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.uncoveredDescriptions) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.logIndex) }()
       default: break
       }
     }
@@ -10029,6 +10213,9 @@ nonisolated extension Blocktree_V1_LeaseGrant: SwiftProtobuf.Message, SwiftProto
     if !self.uncoveredDescriptions.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.uncoveredDescriptions, fieldNumber: 5)
     }
+    if self.logIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.logIndex, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -10038,6 +10225,7 @@ nonisolated extension Blocktree_V1_LeaseGrant: SwiftProtobuf.Message, SwiftProto
     if lhs.coversAbsentNames != rhs.coversAbsentNames {return false}
     if lhs.uncoveredNames != rhs.uncoveredNames {return false}
     if lhs.uncoveredDescriptions != rhs.uncoveredDescriptions {return false}
+    if lhs.logIndex != rhs.logIndex {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
