@@ -72,9 +72,7 @@ package func withClient<Result>(
 
 private func withClient<Result>(_ client: Client, _ body: (Client) async throws -> Result) async throws -> Result {
   try await withSession(run: { await client.run() }, close: { client.core.beginGracefulShutdown() }) {
-    let result = try await body(client)
-    await client.core.checkMembersIfDue()
-    return result
+    try await client.core.checkingMembers { try await body(client) }
   }
 }
 

@@ -39,6 +39,8 @@ package final class TransportSecurity: Sendable {
   static let protocolName = "h2"
   /// The ALPN name of HTTP/2 with swapped roles; see ``ExposingConnection``.
   static let reverseProtocolName: String = "blocktree-reverse"
+  /// How long the side that serves calls waits for the peer's close notification. Its last answers may be in transit.
+  private static let servingShutdownTimeout: TimeAmount = .seconds(1)
 
   /// The present time, for the validity of certificates.
   let now: @Sendable () -> Date
@@ -78,6 +80,7 @@ package final class TransportSecurity: Sendable {
   func makeReverseClientContext() throws -> NIOSSLContext {
     var configuration = self.contexts.withLock { $0.clientConfiguration }
     configuration.applicationProtocols = [Self.reverseProtocolName]
+    configuration.shutdownTimeout = Self.servingShutdownTimeout
     return try NIOSSLContext(configuration: configuration)
   }
 
@@ -134,12 +137,15 @@ package final class TransportSecurity: Sendable {
       client.certificateVerification = .noHostnameVerification
       client.certificateChain = chain ?? []
       client.privateKey = key
+      // A caller has got or given up all answers when it closes, so it does not wait for the peer's close notification.
+      client.shutdownTimeout = .zero
       guard let chain, let key else {
         return Contexts(server: nil, client: try NIOSSLContext(configuration: client), clientConfiguration: client)
       }
 
       var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: key)
       self.harden(&server)
+      server.shutdownTimeout = self.servingShutdownTimeout
       server.applicationProtocols.append(self.reverseProtocolName)
       // A client may be anonymous and show no certificate. If it shows one, the certificate must be valid.
       server.certificateVerification = .optionalVerification
@@ -158,8 +164,6 @@ package final class TransportSecurity: Sendable {
     // Our own callback verifies certificates. The empty store makes verification fail if the callback is ever not
     // called.
     configuration.trustRoots = .certificates([])
-    // Close the connection if the peer does not answer our close notification.
-    configuration.shutdownTimeout = .seconds(1)
   }
 }
 

@@ -94,7 +94,11 @@ final class MockCluster: Sendable {
     var leader: Int? = 0
     /// Members that answer Stat although they do not lead.
     var readingFollowers: Set<Int> = []
-    /// Members at which Stat waits, as if they had to catch up.
+    /// Whether members that do not lead open sessions and make directories for calls without the leader header.
+    var forwards = false
+    /// Whether members stop before they accept or refuse a client's certificate.
+    var holdsHandshakes = false
+    /// Members at which Stat and forwarded calls wait, as if they had to catch up.
     var lagging: Set<Int> = []
     /// The members that GetStatus lists.
     var listedMembers: [Int] = []
@@ -276,7 +280,10 @@ final class MockCluster: Sendable {
     let process = try self.domain.principal(.process, path)
     let security = try TransportSecurity(
       root: self.domain.root, identity: .init(chain: process.chain, key: process.key),
-      admits: { _ in !self.state.withLock { $0.refusing.contains(index) } })
+      admits: { _ in
+        while self.state.withLock({ $0.holdsHandshakes }) { usleep(1_000) }
+        return !self.state.withLock { $0.refusing.contains(index) }
+      })
     var logger = Logger(label: "test")
     logger.logLevel = .critical
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -495,14 +502,23 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 
   func stat(request: Blocktree_V1_StatRequest, context: ServerContext) async throws -> Blocktree_V1_StatResponse {
     try self.cluster.requireHere(request.path)
-    while self.cluster.state.withLock({ $0.lagging.contains(self.index) }) {
-      try await Task.sleep(for: .milliseconds(20))
-    }
+    try await self.catchUp()
     if !self.cluster.state.withLock({ $0.readingFollowers.contains(self.index) }) {
       try self.cluster.requireLeader(self.index)
     }
     let info = self.cluster.state.withLock { $0.infos[request.path] }
     return .with { $0.info = info ?? MockCluster.info(self.file(request.path)) }
+  }
+
+  private func catchUp() async throws {
+    while self.cluster.state.withLock({ $0.lagging.contains(self.index) }) {
+      try await Task.sleep(for: .milliseconds(20))
+    }
+  }
+
+  private func leadOrForward(_ context: ServerContext) async throws {
+    if !context.requiresLeader, self.cluster.state.withLock({ $0.forwards }) { return try await self.catchUp() }
+    try self.cluster.requireLeader(self.index)
   }
 
   private func file(_ path: String) -> MockCluster.File {
@@ -558,7 +574,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   func openSession(
     request: Blocktree_V1_FilesystemServiceOpenSessionRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FilesystemServiceOpenSessionResponse {
-    try self.cluster.requireLeader(self.index)
+    try await self.leadOrForward(context)
     let session = Data((0..<16).map { _ in UInt8.random(in: .min ... .max) })
     self.cluster.state.withLock { state in _ = state.sessions.insert(session) }
     return .with { $0.session = session }
@@ -583,7 +599,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     request: Blocktree_V1_MakeDirectoryRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeDirectoryResponse {
     try self.cluster.requireHere(request.path)
-    try self.cluster.requireLeader(self.index)
+    try await self.leadOrForward(context)
     let info = try await self.makeDirectory(request)
     return .with { $0.info = info }
   }

@@ -46,10 +46,22 @@ package struct CallProgress {
   package var schedule: RetrySchedule
   package var search = LeaderSearch()
   var dials: DialRace = DialRace()
+  /// Whether the call changes something.
+  var isMutation: Bool = false
   /// The current attempt; after the call, the last one.
   package var attempt = Attempt()
   /// Whether the call has given up because no process could be reached.
   var isUnreachable = false
 
   package init(_ schedule: RetrySchedule) { self.schedule = schedule }
+
+  /// Whether the failed attempt went over an early connection, and can count as not made.
+  var isAttemptVoid: Bool {
+    guard let connection = self.attempt.connection, !connection.isAccepted, !connection.wasUnresponsive else {
+      return false
+    }
+    // Only a refusal proves that the process has not made a change.
+    if case .tooManyConnections? = connection.handshakeFailure { return true }
+    return !self.isMutation || connection.handshakeFailure?.isOwnCertificateRejected == true
+  }
 }

@@ -36,7 +36,7 @@ extension ClusterCaller {
 
 extension KnownProcess {
   /// Nil if no leader is named.
-  fileprivate init?(_ leader: Blocktree_V1_ClusterLeader) {
+  init?(_ leader: Blocktree_V1_ClusterLeader) {
     guard !leader.process.isEmpty, let path = try? TreePath(parsing: leader.process) else { return nil }
     self.init(path: path, addresses: leader.addresses.compactMap { try? NetworkAddress(parsing: $0) })
   }

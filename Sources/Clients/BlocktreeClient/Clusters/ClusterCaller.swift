@@ -36,9 +36,10 @@ final class ClusterCaller: Sendable {
   ///   - startingPoints: the processes from the profile.
   init(_ scope: TreePath?, _ startingPoints: [ClusterEndpoints.Endpoint] = [], _ shared: SharedClientState) {
     self.shared = shared
-    self.processes = ProcessCaller(scope, startingPoints, pool: shared.pool, memory: shared.memory) {
-      shared.processSearchCache.drop(process: $0)
-    }
+    self.processes = ProcessCaller(
+      scope, startingPoints, pool: shared.pool, memory: shared.memory,
+      onConnection: { shared.newConnections.continuation.yield() },
+      onFailure: { shared.processSearchCache.drop(process: $0) })
     self.watchConnections = WatchConnections(self.processes, pool: shared.pool, isAnonymous: shared.isAnonymous)
     self.lag = LagDetector(self.processes, pool: shared.pool)
     self.nearest = NearestMember(
@@ -57,6 +58,8 @@ final class ClusterCaller: Sendable {
   var home: TreePath { self.processes.home }
   var endpoints: [ClusterEndpoints.Endpoint] { self.processes.endpoints }
   var openConnection: NodeConnection? { self.processes.openConnection ?? self.nearest.openConnection }
+  /// Whether members can be at different distances, and the user has not chosen one.
+  var choosesByDistance: Bool { self.processes.spansMachines && !self.shared.profile.hasExplicitAddresses }
   var hasConnected: Bool { self.processes.hasConnected || self.nearest.hasConnected }
   var connectionToWatch: ProcessCaller.WatchedConnection? { self.processes.connectionToWatch }
   var hasCurrentProcessServed: Bool { self.processes.hasCurrentProcessServed }
@@ -106,6 +109,7 @@ final class ClusterCaller: Sendable {
       RetrySchedule(
         timeout: timeout, patience: clusterCallState.waitsForProcesses ? self.configuration.connectionPatience : .zero,
         electionPatience: self.configuration.timeout ?? RetrySchedule.defaultLeaderWaitTimeout, now: .now))
+    (call.dials.isEarly, call.isMutation) = (clusterCallState.sendsEarly, clusterCallState.isMutation)
     if clusterCallState.resumesTransfer, clusterCallState.waitsForProcesses {
       call.schedule.extendUnreachableRetries(.now, patience: self.configuration.reconnectionPatience)
     }
@@ -126,15 +130,16 @@ final class ClusterCaller: Sendable {
 
   /// An id for an operation that changes something; nil for anonymous callers, which may not change anything.
   private func operationID(
-    from ids: OperationIDs, timeout: Duration?, _ clusterCallState: inout ClusterCallState
+    from ids: OperationIDs, timeout: Duration?, _ clusterCallState: inout ClusterCallState, _ first: FirstChange?
   ) async throws -> Blocktree_V1_OperationId? {
     if self.shared.isAnonymous { return nil }
     // Opening a session changes no files, so record its outcome separately from that of the change.
-    var own = ClusterCallState(waitsForProcesses: clusterCallState.waitsForProcesses)
+    var own = ClusterCallState(waitsForProcesses: clusterCallState.waitsForProcesses, sendsEarly: true)
     defer { clusterCallState.isUnreachable = own.isUnreachable }
     return try await ids.next {
       let session = try await self.call(timeout: timeout, &own) { connection, options in
-        try await connection.filesystem.openSession(.init(), options: options).session
+        guard let first else { return try await connection.openSession(options) }
+        return try await first.openSession(over: connection, options)
       }
       guard session.count == 16 else { throw BlocktreeError.malformedAnswer("session") }
       return session
@@ -148,6 +153,7 @@ final class ClusterCaller: Sendable {
   /// attempt could still succeed.
   func withOperationID<Result>(
     timeout: Duration?, _ clusterCallState: inout ClusterCallState, for kind: OperationIDSequence = .small,
+    asFirst first: FirstChange? = nil,
     _ attempt: (Blocktree_V1_OperationId?, inout ClusterCallState, _ wasRepeated: inout Bool) async throws -> Result
   ) async throws -> Result {
     let ids =
@@ -157,7 +163,7 @@ final class ClusterCaller: Sendable {
       case .openFile: self.openFileIDs
       case .largeChange: self.largeChangeIDs
       }
-    var id = try await self.operationID(from: ids, timeout: timeout, &clusterCallState)
+    var id = try await self.operationID(from: ids, timeout: timeout, &clusterCallState, first)
     if let holder = LeaseHolder.idForOwnChange { id?.leaseHolder = holder }
     var wasRepeated = false
     do {
@@ -210,6 +216,8 @@ enum OperationIDSequence {
 struct ClusterCallState {
   /// Whether to wait for unreachable processes, because the call cannot go to another cluster.
   var waitsForProcesses = true
+  /// Whether the request may go with the last message of a handshake. It must be safe to send twice.
+  var sendsEarly: Bool = false
   /// Whether the call continues a transfer that has lost its process, which may be restarting.
   var resumesTransfer: Bool = false
   /// Whether the call changes something.
@@ -228,6 +236,10 @@ struct ClusterCallState {
 }
 
 extension NodeConnection {
+  func openSession(_ options: CallOptions) async throws -> Data {
+    try await self.filesystem.openSession(.init(), options: options).session
+  }
+
   var filesystem: some Blocktree_V1_FilesystemService.ClientProtocol {
     Blocktree_V1_FilesystemService.Client(wrapping: self.client)
   }

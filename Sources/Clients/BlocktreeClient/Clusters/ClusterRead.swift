@@ -21,9 +21,8 @@ struct ClusterRead<Value: Sendable>: Sendable {
   static func perform(in attempt: inout ClusterAttempt, _ body: @escaping Body) async throws -> Value {
     let cluster: ClusterCaller = attempt.cluster
     let read: ClusterRead = ClusterRead(cluster: cluster, path: attempt.path, body: body)
-    if cluster.processes.spansMachines, !cluster.shared.profile.hasExplicitAddresses {
-      return try await read.performAtBestMember(in: &attempt)
-    }
+    attempt.clusterCallState.sendsEarly = true
+    if cluster.choosesByDistance { return try await read.performAtBestMember(in: &attempt) }
     return try await attempt.call(isReplayable: { !read.delivery.hasBegun }) { try await body($0, $1, read.delivery) }
   }
 

@@ -15,6 +15,7 @@ package final class ProcessCaller: Sendable {
 
   private let pool: ConnectionPool
   private let memory: MemberMemory?
+  private let onConnection: @Sendable () -> Void
   private let onFailure: @Sendable (_ process: TreePath) -> Void
   private let state: Mutex<State>
 
@@ -29,19 +30,24 @@ package final class ProcessCaller: Sendable {
     var lastAskedEndpoint: ClusterEndpoints.Endpoint?
     /// Whether an address was marked as unresponsive since the last successful dial.
     var isAfterTimeout = false
+    /// The leader that a member has named, until the next dial ends.
+    var namedLeader: TreePath?
   }
 
   /// - Parameters:
   ///   - scope: the directory that contains the processes' credentials; nil if unknown.
   ///   - startingPoints: the processes from a profile.
   ///   - memory: learns the outcome of each attempt to connect.
+  ///   - onConnection: called when ``openConnection`` may have changed.
   ///   - onFailure: learns of each process that could not serve a call. It must not use this caller.
   package init(
     _ scope: TreePath?, _ startingPoints: [ClusterEndpoints.Endpoint] = [], pool: ConnectionPool,
-    memory: MemberMemory? = nil, onFailure: @escaping @Sendable (_ process: TreePath) -> Void = { _ in }
+    memory: MemberMemory? = nil, onConnection: @escaping @Sendable () -> Void = {},
+    onFailure: @escaping @Sendable (_ process: TreePath) -> Void = { _ in }
   ) {
     self.pool = pool
     self.memory = memory
+    self.onConnection = onConnection
     self.onFailure = onFailure
     self.state = Mutex(
       State(home: scope ?? .root, isHomeConfirmed: scope != nil, registry: ClusterEndpoints(startingPoints)))
@@ -69,6 +75,7 @@ package final class ProcessCaller: Sendable {
     var random = SystemRandomNumberGenerator()
     while true {
       var failure: BlocktreeError
+      let former = (policy: policy, schedule: call.schedule)
       do {
         let (place, connection) = try await self.connect(&call, policy)
         call.attempt.connection = connection
@@ -81,6 +88,12 @@ package final class ProcessCaller: Sendable {
         self.state.withLock { $0.registry.served(place, sentAt: call.attempt.selection) }
         return result
       } catch {
+        if call.isAttemptVoid, !Task.isCancelled {
+          // The dial has a more precise error, or may still succeed by another route.
+          (policy, call.schedule, call.dials.isEarly) = (former.policy, former.schedule, false)
+          call.attempt = CallProgress.Attempt()
+          continue
+        }
         failure = try policy.failure(from: error, call)
       }
       let wasSent = call.attempt.wasSent
@@ -119,7 +132,7 @@ package final class ProcessCaller: Sendable {
         metadata: ["directory": "\(self.home)"], retry: .elsewhere)
     }
     call.attempt.endpoint = place
-    if let last, last.isUsable { return (place, last) }
+    if let last, last.isUsable, last.isAccepted { return (place, last) }
     let (reached, connection): (ClusterEndpoints.Endpoint, NodeConnection) = try await self.dial(place, &call, policy)
     try self.adopt(connection, at: reached)
     call.attempt.selection = self.state.withLock { $0.registry.selectionCount }
@@ -131,8 +144,12 @@ package final class ProcessCaller: Sendable {
   private func dial(
     _ first: ClusterEndpoints.Endpoint, _ call: inout CallProgress, _ policy: some CallPolicy
   ) async throws -> (ClusterEndpoints.Endpoint, NodeConnection) {
-    let (registry, isAfterTimeout) = self.state.withLock { ($0.registry, $0.isAfterTimeout) }
-    let places: [ClusterEndpoints.Endpoint] = [first] + call.search.candidates(in: registry).filter { $0 != first }
+    let (registry, isAfterTimeout, leader) = self.state.withLock { ($0.registry, $0.isAfterTimeout, $0.namedLeader) }
+    var places: [ClusterEndpoints.Endpoint] = [first] + call.search.candidates(in: registry).filter { $0 != first }
+    // The member that has named the leader would overtake it, and then decline the call.
+    if let leader, registry.processPath(of: first) == leader {
+      places.removeAll { registry.processPath(of: $0) != leader }
+    }
     let remaining: Duration? = call.schedule.remaining(.now)
     let limits: [(duration: Duration?, marksUnresponsive: Bool)] = places.map {
       policy.dialLimit(for: $0, in: registry, remaining: remaining, isAfterTimeout: isAfterTimeout)
@@ -142,6 +159,7 @@ package final class ProcessCaller: Sendable {
     call.dials.slow.formUnion(registry.unresponsiveEndpoints)
     let outcome: DialRace.Outcome? = try await call.dials.firstOutcome(
       of: places, in: self.pool, within: durations.count < limits.count ? remaining : min(sum, remaining ?? sum))
+    if leader != nil { self.state.withLock { $0.namedLeader = nil } }
     guard let (place, result) = outcome else {
       for (place, limit) in zip(places, limits) {
         if limit.marksUnresponsive { self.noteSlowDial(place) }
@@ -163,7 +181,10 @@ package final class ProcessCaller: Sendable {
 
   /// Records a new connection. Throws if its process belongs to another cluster.
   private func adopt(_ connection: NodeConnection, at place: ClusterEndpoints.Endpoint) throws(BlocktreeError) {
-    defer { self.memory?.noteDial(place.address, in: self.home, reaching: connection.peer.path) }
+    defer {
+      self.memory?.noteDial(place.address, in: self.home, reaching: connection.peer.path)
+      self.onConnection()
+    }
     let home = connection.peer.path.parent ?? .root
     let belongs = self.state.withLock { state in
       if !state.isHomeConfirmed {
@@ -252,6 +273,7 @@ package final class ProcessCaller: Sendable {
         (leader.path.parent ?? .root) == state.home
       else { return }
       state.registry.declined(place, leader: leader)
+      state.namedLeader = leader.path
     }
   }
 

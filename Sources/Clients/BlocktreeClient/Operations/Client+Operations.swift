@@ -27,8 +27,11 @@ extension Client {
           try await request.send(over: connection, options, streams)
         })
     }
-    let result = try await attempt.callWithOperationID(isRepeatable: { $0 != nil || request.isRepeatable }) {
-      id, connection, options in
+    // Only the leader accepts changes in a stream.
+    let first: FirstChange? = streams == nil && attempt.cluster.choosesByDistance ? FirstChange(attempt.cluster) : nil
+    let result = try await attempt.callWithOperationID(
+      asFirst: first, isRepeatable: { $0 != nil || request.isRepeatable }
+    ) { id, connection, options in
       var numbered = request
       numbered.id = id
       return try await numbered.send(over: connection, options, streams)

@@ -35,6 +35,9 @@ final class SharedFileOperationStream: Sendable {
   /// Whether the stream accepts no more operations.
   var isOver: Bool { self.stream.refusesOperations }
 
+  /// Whether all operations are answered.
+  var isIdle: Bool { self.stream.isIdle }
+
   /// Sends an operation, and waits for its outcome, which may be a failure.
   ///
   /// - Throws: ``End``; `CancellationError`; ``BlocktreeError/deadlineExceeded``.

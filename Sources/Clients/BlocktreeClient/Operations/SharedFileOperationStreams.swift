@@ -37,9 +37,15 @@ final class SharedFileOperationStreams: Sendable {
   /// Runs the streams until ``refuseNewOperations()`` was called and all operations are answered.
   func run() async {
     await withDiscardingTaskGroup { group in
-      for await stream in self.newStreams { group.addTask { await stream.run() } }
+      var unfinished: [SharedFileOperationStream] = []
+      for await stream in self.newStreams {
+        unfinished = unfinished.filter { !$0.isOver || !$0.isIdle } + [stream]
+        group.addTask { await stream.run() }
+      }
       // Also close after cancellation, because new streams would not be served.
       self.refuseNewOperations()
+      // The regular end of a stream would take a round trip.
+      if unfinished.allSatisfy(\.isIdle) { group.cancelAll() }
     }
   }
 
@@ -50,8 +56,8 @@ final class SharedFileOperationStreams: Sendable {
       defer { state.connectionStreams = [:] }
       return state.connectionStreams.values
     }
-    self.newStreamsContinuation.finish()
     for place in places { place.stream.finish() }
+    self.newStreamsContinuation.finish()
   }
 
   /// Whether a message, including the data that it requests, is too large for a shared stream.

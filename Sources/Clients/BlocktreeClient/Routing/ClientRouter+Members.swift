@@ -34,8 +34,21 @@ extension ClientRouter {
     }
   }
 
-  /// Reads the members at the end of a short-lived program, unless a program of the profile has done that recently.
-  func checkMembersIfDue() async {
+  /// Reads the members beside the first calls of `body`, unless a program of the profile has done that recently.
+  func checkingMembers<Result>(during body: () async throws -> Result) async throws -> Result {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        for await _ in self.shared.newConnections.stream { await self.checkMembersIfDue() }
+        // The program may have used only the nearest member.
+        if !Task.isCancelled { await self.checkMembersIfDue() }
+      }
+      let result: Result = try await body()
+      self.shared.newConnections.continuation.finish()
+      return result
+    }
+  }
+
+  private func checkMembersIfDue() async {
     guard !self.isAnonymous, let memory = self.shared.memory else { return }
     for cluster in self.clusters.filter({ memory.isCheckDue(for: $0.home) }) {
       guard let connection = cluster.openConnection else { continue }
@@ -58,7 +71,7 @@ extension ClusterCaller {
     do {
       members = try await cluster.getStatus(.init(), options: options).members
     } catch {
-      self.shared.memory?.noteMembers([], of: self.home)
+      if connection.isAccepted, !Task.isCancelled { self.shared.memory?.noteMembers([], of: self.home) }
       // This is only preparation, and later calls report problems themselves.
       return (try? BlocktreeError(thrown: error))?.isTransient == true ? .failed : .unchanged
     }

@@ -32,17 +32,20 @@ struct ClusterAttempt {
 
   /// Makes a call that changes something. All its attempts get the same new operation id; nil for anonymous callers.
   mutating func callWithOperationID<Result>(
-    isRepeatable: (Blocktree_V1_OperationId?) -> Bool = { $0 != nil },
+    asFirst first: FirstChange? = nil, isRepeatable: (Blocktree_V1_OperationId?) -> Bool = { $0 != nil },
     _ body: (Blocktree_V1_OperationId?, NodeConnection, CallOptions) async throws -> Result
   ) async throws -> Result {
     let (cluster, timeout) = (self.cluster, self.timeout)
-    return try await cluster.withOperationID(timeout: timeout, &self.clusterCallState) { id, state, wasRepeated in
+    defer { first?.switchToLeader() }
+    return try await cluster.withOperationID(timeout: timeout, &self.clusterCallState, asFirst: first) {
+      id, state, wasRepeated in
+      state.sendsEarly = first?.hasAskedForSession == true
       var attemptCount = 0
       defer { wasRepeated = attemptCount > 1 }
       let mayRepeat = isRepeatable(id)
       return try await cluster.call(timeout: timeout, &state, isRepeatable: { mayRepeat }) { connection, options in
         attemptCount += 1
-        return try await body(id, connection, options)
+        return try await body(id, first?.route(over: connection) ?? connection, options)
       }
     }
   }
@@ -204,6 +207,7 @@ extension ClientRouter {
     do {
       _ = try await self.performRouted(&search, timeout: timeout, isMutation: false) { attempt in
         let path = attempt.path
+        attempt.clusterCallState.sendsEarly = true
         func ask() async throws {
           _ = try await attempt.call { connection, options in
             try await connection.filesystem.statFilesystem(.with { $0.path = path }, options: options)

@@ -11,6 +11,8 @@ struct DialRace {
 
   /// The addresses that have used up their head start without an outcome. They get no second one.
   var slow: Set<Endpoint> = []
+  /// Whether an early connection is enough; see `ConnectionPool`.
+  var isEarly: Bool = false
 
   /// Waits until one dial succeeds or fails. The pool continues the other ones.
   ///
@@ -30,10 +32,12 @@ struct DialRace {
     let outcome: Outcome? = try await withThrowingTaskGroup(of: Outcome?.self) { group in
       defer { group.cancelAll() }
       for (endpoint, delay) in zip(endpoints, delays) {
-        group.addTask {
+        group.addTask { [isEarly] in
           if delay > .zero { try await Task.sleep(for: delay) }
           do {
-            return (endpoint, .success(try await pool.connection(to: endpoint.address, expecting: endpoint.path)))
+            let connection: NodeConnection = try await pool.connection(
+              to: endpoint.address, expecting: endpoint.path, early: isEarly)
+            return (endpoint, .success(connection))
           } catch {
             return (endpoint, .failure(error))
           }

@@ -25,6 +25,9 @@ final class SharedClientState: Sendable {
   let profileReloader: ProfileReloader?
   /// Nil if the client neither uses nor keeps remembered members.
   let memory: MemberMemory?
+  /// Yields when a cluster has a new connection.
+  let newConnections: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
+    AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   /// Connects only directly, without the help of other processes.
   let dialer: Dialer
   /// Connects with the help of other processes; nil for anonymous callers, who get no help.

@@ -9,6 +9,9 @@ package import Trust
 /// Concurrent requests for one peer share one dial. After a failed dial, requests for that peer fail at once for a
 /// while, so that callers can turn to another peer.
 ///
+/// A caller can ask for an *early* connection, whose server is verified but has not accepted it yet. That saves a round
+/// trip. If a call fails before ``NodeConnection/isAccepted``, a request that is not early gets the dial's outcome.
+///
 /// Connections live in ``run()``, and end with it.
 package final class ConnectionPool: Sendable {
   package struct Peer: Hashable, Sendable {
@@ -63,15 +66,19 @@ package final class ConnectionPool: Sendable {
   /// Waits while the connection is being opened; needs ``run()``. When a call fails with `unavailable`, ask again: the
   /// pool returns a new connection if the old one has closed.
   ///
-  /// - Parameter lane: each lane has a connection of its own, for callers that need more streams than one has.
+  /// - Parameters:
+  ///   - lane: each lane has a connection of its own, for callers that need more streams than one has.
+  ///   - early: whether an early connection is enough.
   package func connection(
-    to address: NetworkAddress, expecting path: TreePath? = nil, lane: Int = 0
+    to address: NetworkAddress, expecting path: TreePath? = nil, lane: Int = 0, early: Bool = false
   ) async throws -> NodeConnection {
     let peer = Peer(address, expecting: path, lane: lane)
     let id = self.stateMachine.withLock { $0.nextWaiterID() }
     return try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in
-        let answer = self.stateMachine.withLock { $0.requestConnection(peer, id, continuation, now: .now) }
+        let answer = self.stateMachine.withLock {
+          $0.requestConnection(peer, id, continuation, early: early, now: .now)
+        }
         switch answer {
         case .result(let result): continuation.resume(with: result)
         case .dial: self.peersToDialContinuation.yield(peer)
@@ -114,8 +121,13 @@ package final class ConnectionPool: Sendable {
   /// Opens one connection, and runs it until it closes.
   private func runConnection(_ peer: Peer) async {
     await self.prepareToDial()
+    var dialer: Dialer = self.dialer
+    dialer.offerEarly = { [weak self] connection in
+      let waiters: [PoolStateMachine.Waiter]? = self?.stateMachine.withLock { $0.openedEarly(peer, connection) }
+      for waiter in waiters ?? [] { waiter.resume(returning: connection) }
+    }
     do {
-      let connection = try await self.dialer.dial(peer.address, expecting: peer.expectedPath)
+      let connection = try await dialer.dial(peer.address, expecting: peer.expectedPath)
       guard let waiters = self.stateMachine.withLock({ $0.opened(peer, connection) }) else { return connection.close() }
       for waiter in waiters { waiter.resume(returning: connection) }
       await connection.run()
@@ -133,10 +145,17 @@ struct PoolStateMachine {
   typealias WaiterID = UInt64
   typealias Waiter = CheckedContinuation<NodeConnection, any Error>
 
+  private struct Dial {
+    var waiters: [WaiterID: (waiter: Waiter, isEarly: Bool)]
+    let failureCount: Int
+    var earlyConnection: NodeConnection?
+    var wasUsedEarly: Bool = false
+  }
+
   private enum PeerState {
-    case dialling([WaiterID: Waiter], failureCount: Int)
+    case dialling(Dial)
     case open(NodeConnection)
-    case backingOff(until: ContinuousClock.Instant, failureCount: Int, reason: String)
+    case backingOff(until: ContinuousClock.Instant, failureCount: Int, error: any Error, wasUsedEarly: Bool)
   }
 
   enum RequestOutcome {
@@ -163,8 +182,13 @@ struct PoolStateMachine {
   }
 
   var connections: [NodeConnection] {
-    self.peerStates.values.compactMap { if case .open(let connection) = $0 { connection } else { nil } }
-      + self.drainingConnections.values
+    self.peerStates.values.compactMap { state -> NodeConnection? in
+      switch state {
+      case .open(let connection): connection
+      case .dialling(let dial): dial.earlyConnection.flatMap { $0.isAccepted ? $0 : nil }
+      case .backingOff: nil
+      }
+    } + self.drainingConnections.values
   }
 
   func usableConnection(to peer: ConnectionPool.Peer) -> NodeConnection? {
@@ -172,27 +196,33 @@ struct PoolStateMachine {
   }
 
   mutating func requestConnection(
-    _ peer: ConnectionPool.Peer, _ id: WaiterID, _ waiter: Waiter, now: ContinuousClock.Instant
+    _ peer: ConnectionPool.Peer, _ id: WaiterID, _ waiter: Waiter, early: Bool = false, now: ContinuousClock.Instant
   ) -> RequestOutcome {
     guard !self.isStopped else { return .result(.failure(ConnectionError.closed)) }
     var failureCount = 0
     switch self.peerStates[peer] {
-    case .dialling(var waiters, let failureCount):
-      waiters[id] = waiter
-      self.peerStates[peer] = .dialling(waiters, failureCount: failureCount)
+    case .dialling(var dial):
+      defer { self.peerStates[peer] = .dialling(dial) }
+      if early, let connection = dial.earlyConnection, connection.isUsable {
+        dial.wasUsedEarly = true
+        return .result(.success(connection))
+      }
+      dial.waiters[id] = (waiter, early)
       return .wait
     case .open(let connection) where connection.isUsable:
       return .result(.success(connection))
     case .open(let connection):
       self.drainingConnections[ObjectIdentifier(connection)] = connection
-    case .backingOff(let until, _, let reason) where now < until:
-      return .result(.failure(ConnectionError.backingOff(retryAfter: until - now, reason)))
-    case .backingOff(_, let count, _):
+    case .backingOff(let until, _, let error, let wasUsedEarly) where now < until:
+      // Users of the early connection have not seen the error yet.
+      if wasUsedEarly, !early { return .result(.failure(error)) }
+      return .result(.failure(ConnectionError.backingOff(retryAfter: until - now, ReadableErrorText.of(error))))
+    case .backingOff(_, let count, _, _):
       failureCount = count
     case nil:
       guard self.hasRoomPruningBackoffs(now: now) else { return .result(.failure(ConnectionError.tooManyConnections)) }
     }
-    self.peerStates[peer] = .dialling([id: waiter], failureCount: failureCount)
+    self.peerStates[peer] = .dialling(Dial(waiters: [id: (waiter, early)], failureCount: failureCount))
     return .dial
   }
 
@@ -200,36 +230,46 @@ struct PoolStateMachine {
   private mutating func hasRoomPruningBackoffs(now: ContinuousClock.Instant) -> Bool {
     if self.peerStates.count < TransportLimits.maxPooledPeers { return true }
     self.peerStates = self.peerStates.filter {
-      if case .backingOff(let until, _, _) = $0.value { now < until } else { true }
+      if case .backingOff(let until, _, _, _) = $0.value { now < until } else { true }
     }
     return self.peerStates.count < TransportLimits.maxPooledPeers
   }
 
   mutating func removeWaiter(_ peer: ConnectionPool.Peer, _ id: WaiterID) -> Waiter? {
-    guard case .dialling(var waiters, let failureCount)? = self.peerStates[peer] else { return nil }
+    guard case .dialling(var dial)? = self.peerStates[peer] else { return nil }
     // The dial continues without waiters: its time is limited, and the connection is likely to be needed again.
-    let waiter = waiters.removeValue(forKey: id)
-    self.peerStates[peer] = .dialling(waiters, failureCount: failureCount)
+    let waiter = dial.waiters.removeValue(forKey: id)?.waiter
+    self.peerStates[peer] = .dialling(dial)
     return waiter
+  }
+
+  /// - Returns: The callers that take an early connection.
+  mutating func openedEarly(_ peer: ConnectionPool.Peer, _ connection: NodeConnection) -> [Waiter] {
+    guard case .dialling(var dial)? = self.peerStates[peer] else { return [] }
+    let waiters: [Waiter] = dial.waiters.values.filter(\.isEarly).map(\.waiter)
+    dial.waiters = dial.waiters.filter { !$0.value.isEarly }
+    (dial.earlyConnection, dial.wasUsedEarly) = (connection, !waiters.isEmpty)
+    self.peerStates[peer] = .dialling(dial)
+    return waiters
   }
 
   /// - Returns: The callers that wait for the connection; nil when the pool has been stopped and the connection must
   ///   close.
   mutating func opened(_ peer: ConnectionPool.Peer, _ connection: NodeConnection) -> [Waiter]? {
-    guard !self.isStopped, case .dialling(let waiters, _)? = self.peerStates[peer] else { return nil }
+    guard !self.isStopped, case .dialling(let dial)? = self.peerStates[peer] else { return nil }
     self.peerStates[peer] = .open(connection)
-    return Array(waiters.values)
+    return dial.waiters.values.map(\.waiter)
   }
 
   mutating func beginBackoff(
     _ peer: ConnectionPool.Peer, _ error: any Error, now: ContinuousClock.Instant,
     using random: inout some RandomNumberGenerator
   ) -> [Waiter] {
-    guard case .dialling(let waiters, let failureCount)? = self.peerStates[peer] else { return [] }
-    let delay = self.backoff(failureCount: failureCount, using: &random)
+    guard case .dialling(let dial)? = self.peerStates[peer] else { return [] }
+    let delay = self.backoff(failureCount: dial.failureCount, using: &random)
     self.peerStates[peer] = .backingOff(
-      until: now + delay, failureCount: failureCount + 1, reason: ReadableErrorText.of(error))
-    return Array(waiters.values)
+      until: now + delay, failureCount: dial.failureCount + 1, error: error, wasUsedEarly: dial.wasUsedEarly)
+    return dial.waiters.values.map(\.waiter)
   }
 
   mutating func closed(_ peer: ConnectionPool.Peer, _ connection: NodeConnection) {
@@ -241,8 +281,8 @@ struct PoolStateMachine {
     self.isStopped = true
     var waiters: [Waiter] = []
     for (peer, entry) in self.peerStates {
-      guard case .dialling(let some, _) = entry else { continue }
-      waiters.append(contentsOf: some.values)
+      guard case .dialling(let dial) = entry else { continue }
+      waiters.append(contentsOf: dial.waiters.values.map(\.waiter))
       self.peerStates[peer] = nil
     }
     return waiters

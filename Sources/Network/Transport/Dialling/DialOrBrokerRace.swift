@@ -25,17 +25,22 @@ struct DialOrBrokerRace {
   }
 
   func run(headStart: Duration) async throws(ConnectionError) -> NodeConnection {
+    let start: ContinuousClock.Instant = .now
+    let connectTime: Mutex<Duration> = Mutex(.zero)
     let result = await withTaskGroup(of: Event.self) { group in
-      group.addTask {
+      group.addTask { @Sendable in
         do throws(ConnectionError) {
-          return .dialled(
-            .success(try await self.performHandshake(try await self.dialer.connectSocket(to: self.address), .dialled)))
+          let channel: any Channel = try await self.dialer.connectSocket(to: self.address)
+          connectTime.withLock { $0 = .now - start }
+          return .dialled(.success(try await self.performHandshake(channel, .dialled)))
         } catch {
           return .dialled(.failure(error))
         }
       }
-      group.addTask {
+      group.addTask { @Sendable in
         try? await Task.sleep(for: headStart)
+        // An address that answers needs three round trips in all.
+        try? await Task.sleep(for: connectTime.withLock { $0 } * 3)
         return .headStartEnded
       }
       return await self.awaitWinner(&group)

@@ -21,6 +21,8 @@ package struct Dialer: Sendable {
   private let callsRequireLeader: Bool
   /// Announced to each server.
   package var capabilities: Capabilities = .current
+  /// Gets a dialled connection when the server is verified, one round trip before the server has accepted it.
+  var offerEarly: (@Sendable (NodeConnection) -> Void)?
 
   /// - Parameters:
   ///   - group: The event loops for connections. The caller shuts it down after all connections have closed.
@@ -173,19 +175,26 @@ package struct Dialer: Sendable {
       // TLS does not complete without the server's certificate.
       guard let credential else { throw ConnectionError.handshakeFailed("the server showed no certificate") }
       let channel = context.channel
-      let state = ConnectionState()
+      let state = ConnectionState(acceptance: opened.futureResult.map { _ in })
       let handler = try HTTP2Connection(
         isServer: false, limits: self.limits, capabilities: self.capabilities, at: channel.eventLoop.now,
         ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
       self.drainAtCertificateExpiry(channel, at: credential, state: state)
       self.links?.add(channel, kind, peer: credential.path, serves: false)
-      return NodeConnection(
-        NodeClientTransport(handler, channel, authority: authority, followsLeader: self.callsRequireLeader) {
-          state.transferProgress
-        },
-        peer: credential, kind: kind, state: state, handshakeRoundTrip: .now - start,
-        interceptors: self.interceptors + self.interceptorsForPeer(credential))
+      let interceptors: [any ClientInterceptor] = self.interceptors + self.interceptorsForPeer(credential)
+      func makeConnection(forwarding: NodeConnection?) -> NodeConnection {
+        NodeConnection(
+          NodeClientTransport(handler, channel, authority: authority, followsLeader: forwarding != nil) {
+            state.transferProgress
+          },
+          peer: credential, kind: kind, state: state, handshakeRoundTrip: .now - start, interceptors: interceptors,
+          forwarding: forwarding)
+      }
+      let plain: NodeConnection = makeConnection(forwarding: nil)
+      let connection: NodeConnection = self.callsRequireLeader ? makeConnection(forwarding: plain) : plain
+      if kind == .dialled { self.offerEarly?(connection) }
+      return connection
     }
     do {
       let tls = try NIOSSLClientHandler(

@@ -24,12 +24,14 @@ package final class NodeConnection: Sendable {
   private let interceptors: [any ClientInterceptor]
   private let state: ConnectionState
   private let handshakeRoundTrip: Duration
+  private let withoutLeaderHeader: NodeConnection?
   private var channel: any Channel { self.transport.channel }
 
   init(
     _ transport: NodeClientTransport, peer: VerifiedCredential, kind: LinkKind, state: ConnectionState,
-    handshakeRoundTrip: Duration, interceptors: [any ClientInterceptor]
+    handshakeRoundTrip: Duration, interceptors: [any ClientInterceptor], forwarding: NodeConnection?
   ) {
+    self.withoutLeaderHeader = forwarding
     self.client = GRPCClient(transport: transport, interceptors: interceptors)
     self.transport = transport
     self.interceptors = interceptors
@@ -44,9 +46,21 @@ package final class NodeConnection: Sendable {
   /// continue.
   package var isUsable: Bool { self.channel.isActive && !self.state.isDraining }
 
-  /// The capabilities that the process announced when the connection opened. Sends nothing.
+  /// Whether the process has accepted the connection. False only for an early one; see ``ConnectionPool``.
+  package var isAccepted: Bool { self.state.isAccepted }
+
+  /// The reason why an early connection has ended before it was accepted.
+  package var handshakeFailure: ConnectionError? { self.state.handshakeFailure }
+
+  /// The same connection, for calls without ``LeaderOnlyHeader``: a member that does not lead forwards their commits.
+  package var forwarding: NodeConnection { self.withoutLeaderHeader ?? self }
+
+  /// The capabilities that the process announces with its first bytes. Sends nothing.
   package var capabilities: Capabilities {
-    get async { await self.transport.peerCapabilities }
+    get async {
+      if !self.isAccepted { try? await self.state.acceptance?.get() }
+      return await self.transport.peerCapabilities
+    }
   }
 
   /// Runs `body`, and the tasks that it starts, on the connection's event loop. Calls then need no switch between
@@ -161,6 +175,23 @@ final class ConnectionState: Sendable {
   private let closedAsUnresponsive = Atomic(false)
   private let lastProgress = Mutex(ConnectionProgress())
   let largeTransferConnection = Mutex<NodeConnection?>(nil)
+  let acceptance: EventLoopFuture<Void>?
+  private let accepted: Atomic<Bool> = Atomic(false)
+  private let failure: Mutex<ConnectionError?> = Mutex(nil)
+
+  /// - Parameter acceptance: succeeds with the server's first bytes, before any answer. Nil if none are awaited.
+  init(acceptance: EventLoopFuture<Void>? = nil) {
+    self.acceptance = acceptance
+    acceptance?.whenSuccess { self.accepted.store(true, ordering: .releasing) }
+    acceptance?.whenFailure { error in
+      self.failure.withLock { $0 = error as? ConnectionError }
+      self.beginDraining()
+    }
+  }
+
+  var isAccepted: Bool { self.acceptance == nil || self.accepted.load(ordering: .acquiring) }
+
+  var handshakeFailure: ConnectionError? { self.failure.withLock { $0 } }
 
   var isDraining: Bool { self.draining.load(ordering: .acquiring) }
 

@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import Synchronization
 
 /// `btrpc ls`
 struct Ls: ClientCommand {
@@ -36,6 +37,8 @@ struct Ls: ClientCommand {
 
   @Argument(help: "Directories and files.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath] = []
+
+  private static let concurrentLinksMax: Int = 16
 
   struct Row {
     let path: String
@@ -92,9 +95,13 @@ struct Ls: ClientCommand {
       ]
     }
     if self.long || self.options.json {
-      for index in rows.indices where rows[index].entry.info?.type == .symbolicLink {
-        rows[index].target = try await ListingGaps.target(ofLink: rows[index].path, client)
+      let links: [Int] = rows.indices.filter { rows[$0].entry.info?.type == .symbolicLink }
+      let targets: Mutex<[Int: String]> = Mutex([:])
+      try await Parallel.forEach(links, limit: Self.concurrentLinksMax) { [rows] index in
+        let target: String? = try await ListingGaps.target(ofLink: rows[index].path, client)
+        targets.withLock { $0[index] = target }
       }
+      for (index, target) in targets.withLock({ $0 }) { rows[index].target = target }
     }
     rows.sort { left, right in
       let (first, second) = (left.entry.info, right.entry.info)
