@@ -51,14 +51,14 @@ def release(text: str) -> tuple[str, Path]:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = common_options(__doc__, ["local", "delayed", *COSTS, "homes", *HOMES])
+    parser = common_options(__doc__, ["local", "delayed", *COSTS, "delayed-memory", "homes", *HOMES])
     add = parser.add_argument
     add("--jobs", nargs="+", choices=JOBS, default=JOBS, help="the jobs of the parts 'local' and 'delayed'")
     add("--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases")
     add("--peers", nargs="*", choices=list(PEERS), default=list(PEERS), help="the other systems")
     add("--rounds", type=positive, default=3, help="how often the jobs and the home lines run")
     add("--files", type=positive, default=3000, help="files of 4 KiB in a tree")
-    add("--mib", type=positive, default=256, help="the size of a large file; a quarter of it with delay")
+    add("--mib", type=positive, default=256, help="the size of a large file; a quarter of it in the part 'delayed'")
     add("--seconds", type=positive, default=3, help="how long tar is fed, and writers compete")
     add("--delay", type=positive, default=20, help="milliseconds on every link, in each direction")
     return parser.parse_args()
@@ -89,16 +89,17 @@ def compare(options: argparse.Namespace, work: Path, network: Network, table: st
         contestants.reverse()
 
 
-def count_costs(options: argparse.Namespace, work: Path, report: Report) -> None:
+def count_costs(
+    options: argparse.Namespace, work: Path, network: Network, table: str, parts: list[str], report: Report
+) -> None:
     large = make_large(work / "large", options.mib)
     for name, programs in [("Blocktree", options.programs), *options.former]:
-        column = report.column("costs", name)
-        with column.attempt("servers"), scratch(work) as top, Cluster(programs, top) as cluster:
+        column = report.column(table, name)
+        with column.attempt("servers"), scratch(work) as top, Cluster(programs, top, network) as cluster:
             cluster.grow(3)
-            for part, measure in COSTS.items():
-                if part in options.only:
-                    with column.attempt(part):
-                        measure(Costs(cluster, column, options.files, large, options.seconds))
+            for part in parts:
+                with column.attempt(part):
+                    COSTS[part](Costs(cluster, column, options.files, large, options.seconds))
 
 
 def measure_homes(options: argparse.Namespace, work: Path, report: Report) -> None:
@@ -118,12 +119,15 @@ def main() -> None:
     with Report() as report, home(options.dir) as work:
         if "local" in options.only:
             compare(options, work, LOOPBACK, "no delay", report)
-        if "delayed" in options.only:
+        if {"delayed", "delayed-memory"} & set(options.only):
             table = f"{options.delay} ms of delay"
             with report.column(table, "Blocktree").attempt("network"), delayed(options.delay) as network:
-                compare(options, work, network, table, report)
-        if COSTS.keys() & options.only:
-            count_costs(options, work, report)
+                if "delayed" in options.only:
+                    compare(options, work, network, table, report)
+                if "delayed-memory" in options.only:
+                    count_costs(options, work, network, table, ["memory"], report)
+        if parts := [part for part in COSTS if part in options.only]:
+            count_costs(options, work, LOOPBACK, "costs", parts, report)
         measure_homes(options, work, report)
 
 
