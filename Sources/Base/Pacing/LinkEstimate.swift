@@ -13,6 +13,9 @@ package struct LinkEstimate: Hashable, Sendable {
   private static let localWindowByteCount: Int = 2 << 20
   private static let windowGrowthMax: Double = 8
   private static let localRoundTripMax: UInt64 = 3_000_000
+  private static let longRoundTripMin: UInt64 = 10_000_000
+  /// A smaller window is not divided: more records and tree nodes would cost more than the pauses do.
+  private static let dividedWindowByteCountMin: Int = 512 << 10
   /// After this time without a transfer, the link may have become slower.
   private static let fastWindowLifetime: UInt64 = 2_000_000_000
   private static let slowWindowLifetime: UInt64 = 60_000_000_000
@@ -30,6 +33,9 @@ package struct LinkEstimate: Hashable, Sendable {
 
   /// Whether the other end is known to be beyond the local network.
   package var isDistant: Bool { self.roundTrips.current != nil && !self.isLocal }
+
+  /// Whether a round trip costs more than a sync, so that transfers should overlap instead of being few.
+  package var isLong: Bool { self.roundTrips.current ?? 0 >= Self.longRoundTripMin }
 
   // MARK: Timeouts
 
@@ -61,20 +67,28 @@ package struct LinkEstimate: Hashable, Sendable {
     return now < self.lastTransferAt + Self.fastWindowLifetime ? measuredWindow : min(measuredWindow, initial)
   }
 
+  /// The size for consecutive transfers. On a long link, two of them fit into the window even if it shrinks a little.
+  package func transferByteCount(within window: Int) -> Int {
+    self.isLong ? min(window, max(window / 5 * 2, Self.dividedWindowByteCountMin)) : window
+  }
+
   /// Records a completed transfer.
   ///
   /// - Parameter byteCount: its bytes, and those that were in flight ahead of it.
   package mutating func recordTransfer(byteCount: Int, from start: UInt64, to end: UInt64) {
     let duration: UInt64 = max(end - min(start, end), 1)
     if start >= self.lastTransferAt + Self.fastWindowLifetime { self.transferLatency = nil }
-    if byteCount <= 4 * Self.windowByteCountMin { self.transferLatency = min(self.transferLatency ?? .max, duration) }
+    let former: Int = self.windowByteCount(at: start)
+    // A transfer that exceeds the smallest window could not be divided, such as one write of a program.
+    let isSmall: Bool =
+      byteCount <= 4 * Self.windowByteCountMin || former == Self.windowByteCountMin && duration <= 1_000_000_000
+    if isSmall { self.transferLatency = min(self.transferLatency ?? .max, duration) }
     // On a local network the disks are the limit, and smaller commits would only add syncs.
     let target: UInt64 =
       self.isLocal ? 2_500_000_000 : 500_000_000 + min(self.transferLatency ?? 0, 2_000_000_000) * 9 / 8
     let factor: Double = min(Double(target) / Double(duration), Self.windowGrowthMax)
     let fitting: Int = Int(min(Double(byteCount) * factor, Double(Self.windowByteCountMax)))
     // A quick transfer that did not fill the window is no reason to shrink it.
-    let former: Int = self.windowByteCount(at: start)
     let least: Int = self.roundTrips == .withoutNetwork ? Self.localWindowByteCount : Self.windowByteCountMin
     self.measuredWindow = max(duration <= target ? max(former, fitting) : min(former, fitting), least)
     self.lastTransferAt = end

@@ -127,6 +127,11 @@ final class Gate: Sendable {
 
   let roundTrips = Mutex(RoundTrips.withoutNetwork)
 
+  /// Whether callers learn that a commit has entered the log, as at the leader.
+  let signalsProposals = Mutex(false)
+  /// Runs after each successful commit.
+  let beforeAnswer = Mutex<(@Sendable () async -> Void)?>(nil)
+
   /// Whether versions are not kept for readers, as over a network.
   let dropsPins = Mutex(false)
 
@@ -275,7 +280,14 @@ struct GatedVolume: Volume {
   func perform(_ commit: Commit, by committer: VerifiedCredential) async throws(SectorError) -> CommitSuccess {
     await self.gate.arrive()
     try self.gate.pass()
-    let outcome = try await self.base.perform(commit, by: committer)
+    let receiver = self.gate.signalsProposals.withLock { $0 } ? ProposalSignal.receiver : nil
+    let outcome = try await ProposalSignal.$receiver.withValue(receiver) {
+      () async -> Result<CommitSuccess, SectorError> in
+      do throws(SectorError) { return .success(try await self.base.perform(commit, by: committer)) } catch {
+        return .failure(error)
+      }
+    }.get()
+    await self.gate.beforeAnswer.withLock { $0 }?()
     try self.gate.answer()
     return outcome
   }

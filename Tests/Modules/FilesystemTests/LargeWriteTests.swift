@@ -107,6 +107,64 @@ struct LargeWriteTests {
     }
   }
 
+  @Test(
+    "On a long link, three commits share a round trip; at the leader, none is sent twice", arguments: [false, true])
+  func longLink(isAtLeader: Bool) async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (filesystem, gate, data) = (site.rootFilesystem, site.siteGate, Self.bytes(10 << 20))
+      let counts = Mutex((waiting: 0, most: 0))
+      gate.signalsProposals.withLock { $0 = isAtLeader }
+      gate.roundTrips.withLock {
+        $0 = RoundTrips()
+        $0.record(sentAt: 0, at: 100_000_000)
+      }
+      let delay: @Sendable () async -> Void = {
+        counts.withLock { $0 = ($0.waiting + 1, max($0.most, $0.waiting + 1)) }
+        try? await Task.sleep(for: .milliseconds(100))
+        counts.withLock { $0.waiting -= 1 }
+      }
+      // On a busy machine, the window can stay small.
+      try await eventually {
+        var upload = try await Self.begin("/site/file", filesystem)
+        let before = gate.passed
+        gate.beforeAnswer.withLock { $0 = delay }
+        try await upload.append(data)
+        gate.beforeAnswer.withLock { $0 = nil }
+        if isAtLeader { #expect(upload.stored?.version.rawValue == UInt64(gate.passed - before)) }
+        _ = try await upload.finish(modified: nil)
+        #expect(try await Data(filesystem.get("/site/file")) == Data(data))
+        return counts.withLock { $0.most } == 3
+      }
+      let (signals, receiver) = AsyncStream<Void>.makeStream()
+      _ = try await ProposalSignal.$receiver.withValue(receiver) { try await filesystem.makeDirectory("/own") }
+      receiver.finish()
+      #expect(await signals.contains { true })
+    }
+  }
+
+  @Test("A commit overlaps others only within the window, and if it will not overtake them")
+  func overlap() {
+    var overlap = CommitOverlap()
+    func permitted() -> [Int] {
+      [10, 80, 900].filter { overlap.permits(byteCount: $0, windowByteCount: 800, isLongLink: true) }
+    }
+    #expect(permitted() == [10, 80, 900])
+    let first = overlap.begin(byteCount: 80)
+    #expect(permitted() == [80])
+    overlap.noteInLog(first)
+    #expect(permitted() == [10, 80])
+    let second = overlap.begin(byteCount: 80)
+    #expect(!overlap.permits(byteCount: 80, windowByteCount: 800, isLongLink: false))
+    overlap.endOldest()
+    #expect(permitted() == [])
+    overlap.noteInLog(second)
+    overlap.noteFailure()
+    #expect(permitted() == [])
+    overlap.endOldest()
+    overlap.noteInLog(overlap.begin(byteCount: 80))
+    #expect(permitted() == [10, 80])
+  }
+
   @Test("Adjacent writes to an open file share a commit, and each is applied once", arguments: [8_192, 10_240])
   func joinedWrites(size: Int) async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in

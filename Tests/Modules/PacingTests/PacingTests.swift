@@ -31,6 +31,22 @@ struct PacingTests {
     #expect(self.windows(&link, at: &now, rate: 10 << 20, latency: 600)[10] >= 4 << 20)
   }
 
+  @Test("Writes that cannot be divided overlap on a long link, but not on a thin one", arguments: [500, 8000])
+  func largeWrites(milliseconds: UInt64) {
+    var link = LinkEstimate()
+    let end = milliseconds * Self.millisecond
+    link.recordTransfer(byteCount: 1 << 20, from: 0, to: end)
+    #expect(milliseconds == 500 ? link.windowByteCount(at: end) >= 2 << 20 : link.windowByteCount(at: end) == 64 << 10)
+  }
+
+  @Test("Only a large window of a long link is divided")
+  func division() {
+    var link = LinkEstimate()
+    link.roundTrips.record(sentAt: 0, at: 40 * Self.millisecond)
+    #expect([128 << 10, 10 << 20].map(link.transferByteCount) == [128 << 10, 4 << 20])
+    #expect(LinkEstimate(.withoutNetwork).transferByteCount(within: 10 << 20) == 10 << 20)
+  }
+
   @Test("A lasting delay extends timeouts for minutes, but a single late answer does not")
   func delays() {
     var (link, now) = (LinkEstimate(), 100_000 * Self.millisecond)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Pacing
 internal import Sectors
 private import Synchronization
 internal import Trust
@@ -43,6 +44,8 @@ final class PieceCommits: Sendable {
     self.owner = upload.pieceOwner
     self.request = upload.request
   }
+
+  var link: LinkEstimate { LinkEstimate(self.volume.roundTrips) }
 
   /// The bytes that the link allows in flight at present.
   var windowByteCount: Int { self.filesystem.pacing.windowByteCount(of: self.volume) }

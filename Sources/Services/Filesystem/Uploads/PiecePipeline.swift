@@ -1,25 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Pacing
 internal import Sectors
 
 /// Stores the sealed pieces of one upload in order, while the next ones arrive. A failed piece fails its successors.
 ///
-/// While commits are fast and memory is free, it joins pieces into large commits, and keeps two of them in flight. A
-/// commit is one log entry, so every member stores its pieces with the same syncs. If a large commit fails, its pieces
-/// are stored one by one; only such a commit makes room, and only its error ends the upload.
+/// While commits are fast and memory is free, it joins pieces into large commits, and keeps several in flight. A commit
+/// is one log entry, so every member stores its pieces with the same syncs. On a long link, waiting for more pieces
+/// would leave the link idle, so they are joined only while no commit may be sent. If such a commit fails, its pieces
+/// are stored one by one; only these commits make room, and only their errors end the upload.
 actor PiecePipeline {
   private typealias Outcome = Result<InodeRecord?, FilesystemError>
 
   private struct Batch: Sendable {
     var pieces: [PieceCommits.Piece] = []
-    /// Nil for a single piece.
+    /// Nil for a single piece that overlaps no other commit.
     var memory: WriteMemory.Reservation?
+    /// Whether the batch waits for no more pieces.
+    var isDue: Bool = false
 
     var byteCount: Int { self.pieces.reduce(0) { $0 + $1.change.blocks.byteCount } }
   }
 
-  private static let commitsInFlightMax: Int = 2
   private static let batchByteCountMax: Int = min(
     SectorLimits.largeCommitByteCountMax, 4 * WriteMemory.pieceByteCountMax)
   /// After this time an incomplete batch is stored, so that a stalled upload returns its memory.
@@ -30,10 +33,12 @@ actor PiecePipeline {
   private var gathered: Batch = Batch()
   private var timer: Task<Void, Never>?
   /// Oldest first. The tasks end in this order.
-  private var inFlight: [Task<Void, Never>] = []
+  private var inFlight: [(task: Task<Void, Never>, memory: WriteMemory.Reservation?)] = []
+  private var overlap: CommitOverlap = CommitOverlap()
+  private var waiters: [CheckedContinuation<Void, Never>] = []
   /// The newest record that is known to be stored, or the error that has ended the upload.
   private var outcome: Outcome
-  /// The record after the large commits in flight; nil if no further commit may build on them.
+  /// The record after the commits in flight; nil if no further commit may build on them.
   private var expected: InodeRecord?
   /// Set when space is short, or the leader does not accept large commits.
   private var needsSinglePieces: Bool = false
@@ -50,16 +55,20 @@ actor PiecePipeline {
   /// - Throws: the error of an earlier piece.
   func add(_ piece: PieceCommits.Piece) async throws(FilesystemError) {
     let byteCount: Int = piece.change.blocks.byteCount
-    if !self.fitsIntoBatch(self.gathered.byteCount + byteCount) { await self.send(overlaps: true) }
+    if !self.fitsIntoBatch(self.gathered.byteCount + byteCount) { await self.send() }
     if self.gathered.pieces.isEmpty { self.gathered.memory = await self.reserveMemory(forPiecesOf: byteCount) }
     self.gathered.pieces.append(piece)
     if self.gathered.memory == nil || !self.fitsIntoBatch(self.gathered.byteCount + byteCount) {
-      await self.send(overlaps: self.gathered.memory != nil)
-    } else if self.timer == nil {
+      await self.send()
+    } else {
+      self.startCommitIfReady()
+    }
+    if self.timer == nil, !self.gathered.pieces.isEmpty {
       self.timer = Task {
-        guard (try? await Task.sleep(for: Self.gatheringTimeMax)) != nil else { return }
-        while let task = self.inFlight.first, !Task.isCancelled { await task.value }
-        if !Task.isCancelled { self.startCommit() }
+        try? await Task.sleep(for: Self.gatheringTimeMax)
+        if Task.isCancelled { return }
+        self.gathered.isDue = true
+        self.startCommitIfReady()
       }
     }
     _ = try self.outcome.get()
@@ -67,9 +76,8 @@ actor PiecePipeline {
 
   /// Returns the inode's record when all pieces are durable.
   func flush() async throws(FilesystemError) -> InodeRecord? {
-    // A smaller commit would overtake the one before it.
-    await self.send(overlaps: false)
-    while !self.inFlight.isEmpty { await self.waitForOldest() }
+    await self.send()
+    while !self.inFlight.isEmpty { await self.waitForProgress() }
     return try self.outcome.get()
   }
 
@@ -80,7 +88,7 @@ actor PiecePipeline {
   }
 
   private func fitsIntoBatch(_ byteCount: Int) -> Bool {
-    byteCount <= min(Self.batchByteCountMax, self.commits.windowByteCount)
+    byteCount <= min(Self.batchByteCountMax, self.commits.link.transferByteCount(within: self.commits.windowByteCount))
   }
 
   /// Waits for this upload's own commits if that can help: they return memory, and show how fast the cluster is.
@@ -88,53 +96,90 @@ actor PiecePipeline {
     let filesystem: Filesystem = self.commits.filesystem
     while true {
       // The first piece goes alone, so that a refusal or a slow link shows early.
-      if case .success(_?) = self.outcome, self.fitsIntoBatch(2 * byteCount), !self.needsSinglePieces,
+      if case .success(_?) = self.outcome, 2 * byteCount <= self.commits.windowByteCount, !self.needsSinglePieces,
         let memory = await filesystem.content.writeMemory.reserveLargeCommit(at: filesystem.member)
       {
         return memory
       }
       if self.inFlight.isEmpty { return nil }
-      await self.waitForOldest()
+      await self.waitForProgress()
     }
   }
 
-  private func send(overlaps: Bool) async {
-    while self.inFlight.count >= (overlaps && self.expected != nil ? Self.commitsInFlightMax : 1) {
-      await self.waitForOldest()
-    }
-    self.startCommit()
+  /// Returns when the gathered pieces are in flight.
+  private func send() async {
+    self.gathered.isDue = !self.gathered.pieces.isEmpty
+    self.startCommitIfReady()
+    while self.gathered.isDue { await self.waitForProgress() }
   }
 
-  private func waitForOldest() async {
-    let tasks: [Task<Void, Never>] = self.inFlight
+  /// Returns when a commit has entered the log, or has ended.
+  private func waitForProgress() async {
+    let tasks: [Task<Void, Never>] = self.inFlight.map(\.task)
     await withTaskCancellationHandler {
-      await tasks.first?.value
+      await withCheckedContinuation { waiter in
+        if self.inFlight.isEmpty { waiter.resume() } else { self.waiters.append(waiter) }
+      }
     } onCancel: {
       for task in tasks { task.cancel() }
     }
   }
 
-  private func startCommit() {
-    self.timer.take()?.cancel()
-    let batch: Batch = self.gathered
-    self.gathered = Batch()
-    guard !batch.pieces.isEmpty, case .success(let stored) = self.outcome else { return }
-    let previous: Task<Void, Never>? = self.inFlight.last
-    let base: InodeRecord? = previous == nil ? stored : self.expected
-    let joined = batch.pieces.count > 1 ? try? self.commits.sign(batch.pieces, after: base) : nil
-    self.expected = joined?.record
-    self.inFlight.append(
-      Task {
-        var record: InodeRecord? = await self.attempt(joined)
-        await previous?.value
-        // The commit may have reached the leader before its predecessor.
-        if record == nil, previous != nil, self.expected != nil { record = await self.attempt(joined) }
-        if let record { self.note(.success(record)) } else { await self.storeOneByOne(batch.pieces) }
-        self.inFlight.removeFirst()
-      })
+  private func noteProgress() {
+    self.startCommitIfReady()
+    for waiter in exchange(&self.waiters, with: []) { waiter.resume() }
   }
 
-  /// Tries a large commit. Nil if it is not known to be stored.
+  private func startCommitIfReady() {
+    let (batch, isLongLink): (Batch, Bool) = (self.gathered, self.commits.link.isLong)
+    guard !batch.pieces.isEmpty, batch.isDue || isLongLink,
+      self.inFlight.isEmpty || batch.memory != nil && self.expected != nil,
+      self.overlap.permits(
+        byteCount: batch.byteCount, windowByteCount: self.commits.windowByteCount, isLongLink: isLongLink)
+    else { return }
+    self.timer.take()?.cancel()
+    self.gathered = Batch()
+    guard case .success(let stored) = self.outcome else { return }
+    let (pieces, previous): ([PieceCommits.Piece], Task<Void, Never>?) = (batch.pieces, self.inFlight.last?.task)
+    let mayOverlap: Bool = pieces.count > 1 || previous != nil || isLongLink && batch.memory != nil
+    let joined: PieceCommits.SignedCommit? =
+      mayOverlap ? try? self.commits.sign(pieces, after: previous == nil ? stored : self.expected) : nil
+    self.expected = joined?.record
+    let number: Int = self.overlap.begin(byteCount: batch.byteCount)
+    let task: Task<Void, Never> = Task {
+      await self.watchingLog(for: number) { await self.store(pieces, as: joined, after: previous) }
+      self.inFlight.removeFirst()
+      self.overlap.endOldest()
+      self.noteProgress()
+    }
+    self.inFlight.append((task, batch.memory))
+  }
+
+  private func watchingLog(for number: Int, _ commit: @Sendable () async -> Void) async {
+    let (signals, receiver): (AsyncStream<Void>, AsyncStream<Void>.Continuation) = AsyncStream.makeStream()
+    let watcher: Task<Void, Never> = Task {
+      for await _ in signals {
+        self.overlap.noteInLog(number)
+        self.noteProgress()
+      }
+    }
+    await ProposalSignal.$receiver.withValue(receiver) { await commit() }
+    receiver.finish()
+    await watcher.value
+  }
+
+  private func store(
+    _ pieces: [PieceCommits.Piece], as joined: PieceCommits.SignedCommit?, after previous: Task<Void, Never>?
+  ) async {
+    var record: InodeRecord? = await self.attempt(joined)
+    if record == nil { self.overlap.noteFailure() }
+    await previous?.value
+    // The commit may have reached the leader before its predecessor.
+    if record == nil, previous != nil, self.expected != nil { record = await self.attempt(joined) }
+    if let record { self.note(.success(record)) } else { await self.storeOneByOne(pieces) }
+  }
+
+  /// Tries a commit that others may overlap. Nil if it is not known to be stored.
   private func attempt(_ joined: PieceCommits.SignedCommit?) async -> InodeRecord? {
     guard let joined, !self.needsSinglePieces, case .success = self.outcome else { return nil }
     do throws(FilesystemError) { return try await self.commits.perform(joined) } catch {

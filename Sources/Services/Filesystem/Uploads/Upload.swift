@@ -2,6 +2,7 @@
 
 internal import Foundation
 package import Inodes
+internal import Pacing
 internal import SectorStore
 internal import Sectors
 internal import Trust
@@ -115,7 +116,11 @@ package struct Upload: Sendable {
 
   /// The size that memory and the link allow for a piece.
   private var allowedPieceByteCount: Int {
-    self.filesystem.content.writeMemory.pieceByteCount(within: self.filesystem.pacing.windowByteCount(of: self.volume))
+    let window: Int = self.filesystem.pacing.windowByteCount(of: self.volume)
+    // A file that fits into the window takes one commit.
+    let limit: Int =
+      self.hasSealedPiece ? LinkEstimate(self.volume.roundTrips).transferByteCount(within: window) : window
+    return self.filesystem.content.writeMemory.pieceByteCount(within: limit)
   }
 
   /// The size of a piece that has a commit of its own. At full size, it needs to leave no room for a large commit.
