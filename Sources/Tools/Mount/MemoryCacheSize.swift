@@ -28,5 +28,5 @@ package struct MemoryCacheSize: Hashable, Sendable {
   /// and names that a program has already received are dropped.
   var readAheadByteCountMax: Int { self.byteCount / 4 }
   /// Maximum number of cached names and descriptions. They may use half of ``readAheadByteCountMax``.
-  var cachedMetadataCountMax: Int { self.readAheadByteCountMax / 2 / MetadataCache.entryByteCount }
+  var cachedMetadataCountMax: Int { self.readAheadByteCountMax / 2 / LeaseCache.entryByteCount }
 }

@@ -58,7 +58,7 @@ extension MountedTree {
       }
       // Another client has removed or renamed the file.
       self.state.withLock { $0.nodes.removeName(place) }
-      self.withMetadataCache { $0.forget(place, at: $1) }
+      self.dropFromCache(name: place)
       isNameless = true
     }
     let (openings, lockFiles) = self.state.withLock { ($0.files.all(of: node), $0.locks.openingsWithLocks(of: node)) }
@@ -235,7 +235,7 @@ extension MountedTree {
       info = try await self.clearSetID(node, present)
     }
     let changed = if let info { info } else { try await self.describe(node) }
-    self.withMetadataCache { $0.recordChange(changed, asked: asked, at: $1) }
+    self.timedLeases?.recordChange(changed, asked: asked)
     return try await self.reply(changed, node, asked: asked)
   }
 

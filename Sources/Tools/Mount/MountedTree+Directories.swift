@@ -62,56 +62,20 @@ extension MountedTree {
   }
 
   private func startListing(of node: FUSENode) async throws -> OpenDirectoryListing {
-    if let entries = self.state.withLock({ $0.metadataCache.entries(of: node, at: .now) }) {
-      return OpenDirectoryListing(entries)
-    }
     if let directory = self.reference(to: node),
-      let entries = self.tree.leases?.withCache({ $0.entries(of: directory, at: $1) })
+      let entries = self.cache.with({ $0.entries(of: directory, at: $1) })
     {
       return OpenDirectoryListing(self.tree.deferredChanges.map { entries.map($0.shown) } ?? entries)
     }
-    return try await self.requestListing(of: node)
+    return OpenDirectoryListing(try await self.listPage(of: node))
   }
 
-  private func requestListing(of node: FUSENode) async throws -> OpenDirectoryListing {
-    let moment = ContinuousClock.now
-    let names = OpenDirectoryListing(try await self.listPage(of: node), askedAt: moment)
-    self.recordCompleteListing(names, node)
-    return names
-  }
-
-  private func listPage(of node: FUSENode, after cursor: [UInt8]? = nil) async throws -> DirectoryPage {
+  func listPage(of node: FUSENode, after cursor: [UInt8]? = nil) async throws -> DirectoryPage {
     let moment = ContinuousClock.now
     let page = try await self.tree.list(
       try self.path(of: node), after: cursor, includesInfo: self.kernelCachePolicy.allowsCaching)
-    if !page.isStale {
-      self.withMetadataCache { $0.recordListedEntries(page.entries, in: node, asked: moment, now: $1) }
-    }
+    self.withTimedLeases(of: node) { $0.record(page, after: cursor, of: $1, asked: moment) }
     return page
-  }
-
-  /// If all names were listed, notes that the directory has no others.
-  private func recordCompleteListing(_ names: OpenDirectoryListing, _ node: FUSENode) {
-    guard names.nextPageCursor == nil, let asked = names.freshSince else { return }
-    self.withMetadataCache { $0.recordCompleteListing(of: node, asked: asked, now: $1) }
-  }
-
-  /// Lists a whole directory because programs look up its names one by one; see ``ListingPrefetch``.
-  func prefetchListing(_ node: FUSENode) async {
-    let moment = ContinuousClock.now
-    var (cursor, isWhole): ([UInt8]?, Bool) = (nil, false)
-    // If this fails, names are still looked up one by one.
-    while let page = try? await self.listPage(of: node, after: cursor), !page.isStale {
-      cursor = page.nextCursor
-      isWhole = cursor == nil
-      guard self.withMetadataCache({ known, _ in known.continuesPrefetch(in: node, after: page.entries.count) }),
-        !isWhole
-      else { break }
-    }
-    self.withMetadataCache { [isWhole] in
-      if isWhole { $0.recordCompleteListing(of: node, asked: moment, now: $1) }
-      $0.recordPrefetchEnd(of: node, isWhole: isWhole, at: $1)
-    }
   }
 
   /// - Parameter offset: number of entries already returned: the directory itself, its parent, and then the names.
@@ -125,7 +89,7 @@ extension MountedTree {
     } else if former.entriesUnlessDropped(from: max(start, 0)) == nil {
       // The program goes back to names that this mount has dropped to save memory. Request them again, because the
       // cache would return them in another order.
-      self.storeListing(try await self.requestListing(of: node), handle)
+      self.storeListing(OpenDirectoryListing(try await self.listPage(of: node)), handle)
     }
     self.state.withLock { $0.directories[handle]?.wasRead = true }
     var listing = FUSEDirectoryListing(form)
@@ -150,7 +114,6 @@ extension MountedTree {
       // Entries that the kernel may cache must reach it now, before a recall can overtake them.
       if self.kernelLeases != nil, !listing.nodes.isEmpty { return .directory(listing) }
       try self.add(try await self.listPage(of: node, after: cursor), after: cursor, handle)
-      self.recordCompleteListing(try self.names(handle), node)
     }
   }
 
@@ -161,16 +124,8 @@ extension MountedTree {
     guard self.kernelCachePolicy.allowsCaching || self.kernelLeases != nil, let name = try? PathComponent(listed.name)
     else { return nil }
     let place = EntryName(directory, name)
-    if let info = self.leasedInfo(at: place) ?? nil { return self.leasedEntry(info, at: place) }
     // This mount may have changed the name since it was listed.
-    guard
-      case .file(let info, let named, let described)? = self.state.withLock({ $0.metadataCache.answer(place, at: .now) }
-      )
-    else { return nil }
-    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info)) }
-    if info.type == .symbolicLink, target == nil { return nil }
-    if let node, self.hasUnflushedWrites(node) { return nil }
-    return self.entryForReply(info, at: place, asked: named, described: described, linkTarget: target)
+    return (self.leasedInfo(at: place) ?? nil).flatMap { self.leasedEntry($0, at: place) }
   }
 
   private func dotEntries(of node: FUSENode) -> [(String, number: UInt64)] {

@@ -37,7 +37,7 @@ extension MountedTree {
       if creation.isExclusive || self.isProbablyNew(file.infoAtOpening, creation) {
         info = try await self.finishCreation(info, mode: mode, at: place)
       }
-      self.withMetadataCache { $0.recordChange(place, to: info, asked: asked, at: $1) }
+      self.cacheChange(of: place, to: info, asked: asked)
       let entry = self.entryForReply(info, at: place, asked: asked)
       return .created(entry, self.registerOpening(file, entry.node, info, writes: writes, flags: flags))
     } catch {
@@ -102,7 +102,7 @@ extension MountedTree {
         if !limits.isEmpty { formerContent = await self.formerContent(of: file, info) }
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
-      self.withMetadataCache { $0.recordChange(info, asked: asked, at: $1) }
+      self.timedLeases?.recordChange(info, asked: asked)
       return self.registerOpening(
         file, node, info, formerContent: formerContent, writes: flags.allowsWriting, flags: flags)
     } catch {
@@ -115,16 +115,13 @@ extension MountedTree {
   /// needs no new permission check, because this version was readable when the kernel got it. A partly cached file does
   /// not qualify, because its rest may be gone by now.
   private func openCached(_ node: FUSENode) -> FUSEOpenReply? {
-    var leased = self.state.withLock { $0.nodes.file(node) }.flatMap { self.tree.leases?.cachedInfo(of: $0) }
-    // The key of a directory above may have opened the file, and that can be revoked without a new version.
-    if let info = leased, !self.options.ownership.permitsProfile(.read, of: info) { leased = nil }
-    let info = self.state.withLock { state -> FileInfo? in
-      guard let file = state.nodes.file(node), let known = leased ?? state.metadataCache.info(of: file, at: .now)?.info,
-        state.nodes.hasAllPages(of: node, version: VersionStamp(known), byteCount: known.size)
-      else { return nil }
-      return known
-    }
-    return info.map { self.registerOpening(nil, node, $0, writes: false, flags: O_RDONLY) }
+    guard let file = self.state.withLock({ $0.nodes.file(node) }),
+      let info = self.cache.with({ $0.description(of: file, at: $1)?.info }),
+      // The key of a directory above may have opened the file, and that can be revoked without a new version.
+      self.timedLeases != nil || self.options.ownership.permitsProfile(.read, of: info),
+      self.state.withLock({ $0.nodes.hasAllPages(of: node, version: VersionStamp(info), byteCount: info.size) })
+    else { return nil }
+    return self.registerOpening(nil, node, info, writes: false, flags: O_RDONLY)
   }
 
   /// Opens a small file by reading all of it: one call instead of three. The domain is only told that it is open if it
@@ -138,7 +135,7 @@ extension MountedTree {
     let asked = ContinuousClock.now
     let content = try await self.tree.read(try self.path(of: node), count: countMax)
     try self.requireSameFile(node, content.info)
-    self.withMetadataCache { $0.recordInfo(content.info, asked: asked, at: $1) }
+    self.timedLeases?.record(content.info, asked: asked)
     guard UInt64(content.bytes.count) == content.info.size else { return nil }
     return self.registerOpening(nil, node, content.info, holding: content, writes: false, flags: O_RDONLY)
   }
@@ -399,7 +396,7 @@ extension MountedTree {
     let (change, asked) = (OpenFileChange(), ContinuousClock.now)
     let info = try await file.use { try await $0.enlarge(to: end, as: change) }
     self.recordNewVersion(info)
-    self.withMetadataCache { $0.recordChange(info, asked: asked, at: $1) }
+    self.timedLeases?.recordChange(info, asked: asked)
     // The kernel would assume zeros in the new part, and keep the page with the former end of the file.
     if self.state.withLock({ $0.nodes.hasPages(of: node) }) { await self.dropKernelPages(of: node) }
     self.state.withLock { $0.nodes[kernelSizeOf: node].recordGrowth(to: end) }

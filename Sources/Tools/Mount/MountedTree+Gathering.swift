@@ -75,10 +75,10 @@ extension MountedTree {
         try await $0.write(bytes.bytes, at: bytes.offset, setting: attributes, as: change, after: former)
       }
       self.recordNewVersion(info)
-      self.withMetadataCache { $0.recordChange(info, asked: asked, at: $1) }
+      self.timedLeases?.recordChange(info, asked: asked)
     } catch {
       // The write may have been done, or may still be done.
-      self.dropFromMetadataCache(file.node)
+      self.dropFromCache(file.node)
       throw error
     }
   }

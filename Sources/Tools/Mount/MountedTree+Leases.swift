@@ -20,18 +20,24 @@ extension MountedTree {
 
   /// The result of a lookup if a lease covers it: a description, or nil if the name does not exist.
   func leasedInfo(at place: EntryName) -> FileInfo?? {
-    guard let leases = self.tree.leases, let directory = self.reference(to: place.directory) else { return nil }
-    guard let changes = self.tree.deferredChanges else { return leases.cachedInfo(of: place.name, in: directory) }
+    guard let directory = self.reference(to: place.directory) else { return nil }
+    guard let changes = self.tree.deferredChanges else { return self.cache.info(of: place.name, in: directory) }
     if let info = changes.info(named: .init(directory: directory, name: place.name)) { return info }
-    return leases.cachedInfo(of: place.name, in: directory).map { $0.map(changes.shown) }
+    return self.cache.info(of: place.name, in: directory).map { $0.map(changes.shown) }
   }
 
   /// The entry of a name if a lease covers it, and nothing else is needed for the answer.
-  func leasedEntry(_ info: FileInfo, at place: EntryName) -> FUSEEntry? {
-    let (node, target) = self.state.withLock { ($0.nodes.node(of: info.id), $0.nodes.linkTarget(of: info)) }
+  func leasedEntry(_ info: FileInfo, at place: EntryName, linkTarget: [UInt8]? = nil) -> FUSEEntry? {
+    let (node, target) = self.state.withLock {
+      ($0.nodes.node(of: info.id), linkTarget ?? $0.nodes.linkTarget(of: info))
+    }
     if info.type == .symbolicLink, target == nil { return nil }
     if let node, self.hasUnflushedWrites(node) { return nil }
-    return self.entryForReply(info, at: place, asked: .now, linkTarget: target)
+    guard let timedLeases else { return self.entryForReply(info, at: place, asked: .now, linkTarget: target) }
+    guard let directory = self.reference(to: place.directory),
+      let asked = timedLeases.requestTimes(of: info, named: place.name, in: directory)
+    else { return nil }
+    return self.entryForReply(info, at: place, asked: asked.named, described: asked.described, linkTarget: target)
   }
 
   /// Answers the lookup of a directory if a lease covers its name, but not its description. That is the case while

@@ -7,15 +7,17 @@ private import Synchronization
 internal import Trust
 
 extension MountedTree {
-  /// Looks up a name for the kernel: in the metadata cache if possible, otherwise in the domain.
+  /// Looks up a name for the kernel: in the cache if possible, otherwise in the domain.
   func lookUp(_ place: EntryName) async throws -> FUSEEntry {
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.waitForWrites(node) }
     do {
-      if let leased = self.leasedInfo(at: place) {
+      let leased: FileInfo?? = self.leasedInfo(at: place)
+      self.prefetchIfUseful(place.directory, isNameCached: leased != nil)
+      if let leased {
         guard let info = leased else { throw MountErrno(ENOENT) }
-        if let entry = self.leasedEntry(info, at: place) { return entry }
+        let target: [UInt8]? = info.type == .symbolicLink ? try await self.linkTarget(info, self.path(of: place)) : nil
+        if let entry = self.leasedEntry(info, at: place, linkTarget: target) { return entry }
       }
-      if let known = try await self.cachedEntry(at: place) { return known }
       return try await self.entryFromDomain(at: place)
     } catch {
       if MountErrno(error).errorNumber == ENOENT { self.state.withLock { $0.nodes.removeName(place) } }
@@ -35,10 +37,10 @@ extension MountedTree {
         asked = .now
         info = try await self.tree.describe(path)
       }
-      self.withMetadataCache { $0.recordLookup(info, at: place, asked: asked, now: $1) }
+      self.withTimedLeases(of: place.directory) { $0.record(info, named: place.name, in: $1, asked: asked) }
       return self.entryForReply(info, at: place, asked: asked, linkTarget: try await self.linkTarget(info, path))
     } catch let error as BlocktreeError where error.reason == .notFound {
-      self.withMetadataCache { $0.recordLookup(nil, at: place, asked: asked, now: $1) }
+      self.withTimedLeases(of: place.directory) { $0.record(nil, named: place.name, in: $1, asked: asked) }
       throw error
     }
   }
@@ -69,7 +71,7 @@ extension MountedTree {
   {
     let asked = ContinuousClock.now
     let info = try await self.fetchMissingUnixAttributes(make(try self.path(of: place)), at: place)
-    self.withMetadataCache { $0.recordChange(place, to: info, asked: asked, at: $1) }
+    self.cacheChange(of: place, to: info, asked: asked)
     return .entry(self.entryForReply(info, at: place, asked: asked))
   }
 
@@ -83,7 +85,9 @@ extension MountedTree {
     }
     // The new directory is empty.
     if case .entry(let entry) = reply {
-      self.withMetadataCache { $0.recordCompleteListing(of: entry.node, asked: asked, now: $1) }
+      self.withTimedLeases(of: entry.node) {
+        $0.record(DirectoryPage(entries: [], nextCursor: nil), after: nil, of: $1, asked: asked)
+      }
     }
     return reply
   }
@@ -104,7 +108,7 @@ extension MountedTree {
     guard stored.utf8.count < TreePath.byteCountMax else { throw MountErrno(ENAMETOOLONG) }
     let asked = ContinuousClock.now
     let info = try await self.tree.makeSymbolicLink(try self.path(of: place), to: stored, unix: unix)
-    self.withMetadataCache { $0.recordChange(place, to: info, asked: asked, at: $1) }
+    self.cacheChange(of: place, to: info, asked: asked)
     return .entry(
       self.entryForReply(info, at: place, asked: asked, linkTarget: self.linkTranslator.localTarget(stored)))
   }
@@ -124,8 +128,8 @@ extension MountedTree {
     try await self.tree.remove(try self.path(of: place), kind)
     self.rememberAccessForReplacement(place, of: file)
     // The file may have other names, and its link count has changed.
-    self.dropFromMetadataCache(fileAt: place)
-    self.withMetadataCache { $0.recordChange(place, to: nil, asked: asked, at: $1) }
+    self.dropFromCache(fileAt: place)
+    self.cacheChange(of: place, to: nil, asked: asked)
     self.state.withLock { $0.nodes.removeName(place) }
     return .done
   }
@@ -140,11 +144,9 @@ extension MountedTree {
       try await self.pendingRenames.trackRename {
         try await self.tree.rename(
           try self.path(of: place), to: try self.path(of: newPlace), replaces: !options.contains(.noReplace))
-        for place in [place, newPlace] { self.dropFromMetadataCache(fileAt: place) }
-        self.withMetadataCache {
-          $0.recordChange(place, to: nil, asked: asked, at: $1)
-          $0.forget(newPlace, at: $1)
-        }
+        for place in [place, newPlace] { self.dropFromCache(fileAt: place) }
+        self.cacheChange(of: place, to: nil, asked: asked)
+        self.dropFromCache(name: newPlace)
         self.rememberAccessForReplacement(place, of: file)
         self.state.withLock { $0.nodes.recordRename(place, to: newPlace) }
       }
@@ -162,8 +164,8 @@ extension MountedTree {
       throw MountErrno(EINVAL)
     }
     for place in [place, other] {
-      self.dropFromMetadataCache(fileAt: place)
-      self.withMetadataCache { $0.forget(place, at: $1) }
+      self.dropFromCache(fileAt: place)
+      self.dropFromCache(name: place)
     }
     self.state.withLock { $0.nodes.recordExchange(place, other) }
     return .done

@@ -93,7 +93,7 @@ extension MountedTree {
     guard self.options.storesLocalOwners else { return }
     let asked = ContinuousClock.now
     let changed = try await self.clearSetID(node, try await self.describe(node))
-    self.withMetadataCache { $0.recordChange(changed, asked: asked, at: $1) }
+    self.timedLeases?.recordChange(changed, asked: asked)
   }
 }
 

@@ -62,13 +62,12 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     var recentLookups = RecentLookupAttributes()
     var deferredLookupErrors = DeferredLookupErrors()
     var openRetries: OpenRetries = OpenRetries()
-    var metadataCache: MetadataCache
     var accessListCache = AccessListInheritanceCache()
     var directories: [FUSEHandle: OpenDirectoryListing] = [:]
     var directoryNodes: [FUSEHandle: FUSENode] = [:]
     private var lastHandle: UInt64 = 0
 
-    init(_ nodes: NodeTable, _ known: MetadataCache) { (self.nodes, self.metadataCache) = (nodes, known) }
+    init(_ nodes: NodeTable) { self.nodes = nodes }
 
     mutating func nextHandle() -> FUSEHandle {
       self.lastHandle += 1
@@ -81,6 +80,10 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let backgroundWork: BackgroundWork
   let linkTranslator: LinkTargetTranslator
   let kernelCachePolicy: KernelCachePolicy
+  /// Names and descriptions. Empty unless the tree has leases, or the mount has a cache time.
+  let cache: SharedLeaseCache
+  /// Nil without a cache time.
+  let timedLeases: TimedLeases?
   /// Nil if the kernel caches nothing under leases.
   let kernelLeases: KernelLeases?
   /// Written bytes that are not stored yet.
@@ -117,11 +120,12 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     self.backgroundWork = backgroundWork
     self.pendingWriteByteCount = MemoryUsage(max: options.cacheSize.pendingWriteByteCountMax)
     self.kernelLeases = tree.leases.flatMap { leases in kernelCache.map { KernelLeases(leases, $0) } }
-    self.cacheMemoryUsage = tree.leases?.memoryUsage ?? MemoryUsage(max: options.cacheSize.readAheadByteCountMax)
+    self.cache = tree.leases?.cache ?? SharedLeaseCache(options.cacheSize)
+    self.timedLeases = TimedLeases(options.cacheTime, in: self.cache)
+    self.cacheMemoryUsage = self.cache.memoryUsage
     self.kernelCachePolicy = KernelCachePolicy(options.cacheTime, judges: options.storesLocalOwners)
     self.linkTranslator = LinkTargetTranslator(root: options.mountedDirectory, folder: options.mountPoint)
-    let known = MetadataCache(options.cacheTime, countMax: options.cacheSize.cachedMetadataCountMax)
-    self.state = Mutex(State(NodeTable(root: options.mountedDirectory), known))
+    self.state = Mutex(State(NodeTable(root: options.mountedDirectory)))
     self.notifyKernel = tellKernel
     self.log = note
   }

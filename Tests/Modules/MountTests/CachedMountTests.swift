@@ -62,8 +62,9 @@ struct CachedMountTests {
         if previousStart.duration(to: .now) < ListingPrefetch.relatedLookupIntervalMax { break }
         previousStart = start
       }
+      let directory = try #require(mount.filesystem.reference(to: node))
       try await eventually {
-        mount.filesystem.state.withLock { $0.metadataCache.entries(of: node, at: .now)?.count } == 7
+        mount.filesystem.cache.with { $0.entries(of: directory, at: $1)?.count } == 7
       }
       let calls = mount.tree.calls
       #expect(mount.tree.count("list") == 3)
@@ -172,7 +173,7 @@ struct CachedMountTests {
         _ = try await mount.tree.makeFile(TreePath(parsing: "/new"), mode: 0o644)
         try await mount.tree.rename(TreePath(parsing: "/new"), to: path, replaces: true)
         // Earlier answers no longer count.
-        mount.filesystem.dropFromMetadataCache(node)
+        mount.filesystem.dropFromCache(node)
         #expect(try await mount.attributes(of: node).size == UInt64(size))
         try await Self.release(again, mount)
       }

@@ -1,22 +1,57 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import FUSE
+import Synchronization
 import Testing
 import Trust
 
 @testable import BlocktreeClient
 @testable import Mount
 
-@Suite("The cache of file information")
+@Suite("The cache under leases by time")
 struct KnownFilesTests {
   private static let begin = ContinuousClock.now
-  private static let directory = FUSENode(rawValue: 7)
+  private static let directory = DirectoryReference.id(FileID(generation: 1, inode: 1 << 30))
+
+  private final class Known: Sendable {
+    private final class Time: Sendable { let second = Mutex(-10) }
+    private let time = Time()
+    private let leases: TimedLeases
+
+    init(seconds: Int) throws {
+      let cache = SharedLeaseCache(MemoryCacheSize(mebibytes: 16)) { [time] in
+        KnownFilesTests.at(time.second.withLock { $0 })
+      }
+      self.leases = try #require(TimedLeases(.seconds(seconds), in: cache))
+    }
+
+    func at(_ second: Int) -> TimedLeases {
+      self.time.second.withLock { $0 = second }
+      return self.leases
+    }
+
+    func look(up name: String, _ info: FileInfo?, asked: Int, at second: Int) throws {
+      self.at(second).record(info, named: try PathComponent(name), in: directory, asked: KnownFilesTests.at(asked))
+    }
+
+    func list(
+      _ files: [String: FileInfo], after cursor: [UInt8]? = nil, next: [UInt8]? = nil, asked: Int, at second: Int
+    ) {
+      let page = DirectoryPage(
+        entries: files.map { DirectoryEntry(name: $0, id: $1.id, type: .file, info: $1) }, nextCursor: next)
+      self.at(second).record(page, after: cursor, of: directory, asked: KnownFilesTests.at(asked))
+    }
+
+    /// The sizes of files; 0 if a name is known to be missing, nil if it is not cached.
+    func sizes(_ names: String..., at second: Int) throws -> [UInt64?] {
+      try names.map { self.at(second).cache.info(of: try PathComponent($0), in: directory).map { $0?.size ?? 0 } }
+    }
+
+    func names(at second: Int) -> [String]? {
+      self.at(second).cache.with { $0.entries(of: directory, at: $1) }?.map(\.name).sorted()
+    }
+  }
 
   private static func at(_ seconds: Int) -> ContinuousClock.Instant { self.begin + .seconds(seconds) }
-
-  private static func place(_ name: String) throws -> NodeTable.EntryName {
-    NodeTable.EntryName(self.directory, try PathComponent(name))
-  }
 
   private static func info(_ number: UInt64, version: UInt64 = 1) -> FileInfo {
     let time = Timestamp(nanoseconds: 0)
@@ -26,112 +61,81 @@ struct KnownFilesTests {
       storedByteCount: 0)
   }
 
-  private static func entry(_ name: String, _ info: FileInfo) -> DirectoryEntry {
-    DirectoryEntry(name: name, id: info.id, type: .file, info: info)
-  }
-
-  /// The size of the file with this name; 0 if the name is known to be missing, nil if it is not cached.
-  private static func size(_ name: String, _ known: MetadataCache, at second: Int) throws -> UInt64? {
-    switch known.answer(try self.place(name), at: self.at(second)) {
-    case .file(let info, _, _)?: info.size
-    case .notFound?: 0
-    case nil: nil
-    }
-  }
-
-  @Test("The age of information counts from before its request was sent")
+  @Test("The age of information counts from before its request was sent, and later answers do not prolong it")
   func age() throws {
-    var known = MetadataCache(.seconds(5), countMax: 100)
-    known.recordLookup(Self.info(1), at: try Self.place("a"), asked: Self.at(0), now: Self.at(3))
-    known.recordLookup(nil, at: try Self.place("b"), asked: Self.at(1), now: Self.at(3))
-    #expect(try Self.size("a", known, at: 4) == 1)
-    #expect(try Self.size("a", known, at: 5) == nil)
-    #expect(try Self.size("b", known, at: 5) == 0)
-    #expect(try Self.size("b", known, at: 6) == nil)
-    #expect(try Self.size("c", known, at: 3) == nil)
+    let known = try Known(seconds: 5)
+    try known.look(up: "a", Self.info(1), asked: 0, at: 3)
+    try known.look(up: "b", nil, asked: 0, at: 3)
+    try known.look(up: "c", Self.info(2), asked: 3, at: 3)
+    #expect(try known.sizes("a", "b", "c", "d", at: 4) == [1, 0, 1, nil])
+    #expect(try known.sizes("a", "b", at: 5) == [nil, nil])
     // This answer took too long to be useful.
-    known.recordLookup(Self.info(1), at: try Self.place("a"), asked: Self.at(0), now: Self.at(6))
-    #expect(try Self.size("a", known, at: 4) == 1)
-    #expect(try Self.size("a", known, at: 6) == nil)
-  }
-
-  @Test("Without a cache time nothing is cached")
-  func unused() throws {
-    var known = MetadataCache(.zero, countMax: 100)
-    known.recordChange(try Self.place("a"), to: Self.info(1), asked: Self.at(0), at: Self.at(0))
-    known.recordCompleteListing(of: Self.directory, asked: Self.at(0), now: Self.at(0))
-    #expect(try Self.size("a", known, at: 0) == nil && Self.size("b", known, at: 0) == nil)
-    #expect(known.byteCount == 0)
+    try known.look(up: "a", Self.info(1), asked: 0, at: 6)
+    try known.look(up: "d", nil, asked: 6, at: 6)
+    #expect(try known.sizes("a", "b", "d", at: 6) == [nil, nil, 0])
+    #expect(known.at(7).info(of: Self.info(2).id)?.asked == Self.at(3))
   }
 
   @Test("After a complete listing, missing names are known")
   func whole() throws {
-    var known = MetadataCache(.seconds(5), countMax: 100)
-    known.recordLookup(Self.info(3), at: try Self.place("gone"), asked: Self.at(0), now: Self.at(0))
-    known.recordListedEntries([Self.entry("a", Self.info(1))], in: Self.directory, asked: Self.at(1), now: Self.at(2))
-    #expect(try Self.size("a", known, at: 2) == 1 && Self.size("b", known, at: 2) == nil)
-    known.recordListedEntries([Self.entry("b", Self.info(2))], in: Self.directory, asked: Self.at(2), now: Self.at(3))
-    known.recordCompleteListing(of: Self.directory, asked: Self.at(1), now: Self.at(3))
-    #expect(try ["a", "b", "c", "gone"].map { try Self.size($0, known, at: 5) } == [1, 1, 0, 0])
-    #expect(known.entries(of: Self.directory, at: Self.at(5))?.map(\.name).sorted() == ["a", "b"])
-    // By now only the second page is valid.
-    #expect(try ["a", "b", "c", "gone"].map { try Self.size($0, known, at: 6) } == [nil, 1, nil, nil])
-    #expect(known.entries(of: Self.directory, at: Self.at(6)) == nil)
+    let known = try Known(seconds: 5)
+    try known.look(up: "gone", Self.info(3), asked: 0, at: 0)
+    known.list(["a": Self.info(1)], next: [1], asked: 1, at: 2)
+    #expect(try known.sizes("a", "b", at: 2) == [1, nil])
+    known.list(["b": Self.info(2)], after: [1], asked: 2, at: 3)
+    #expect(try known.sizes("a", "b", "c", "gone", at: 5) == [1, 1, 0, 0])
+    #expect(known.names(at: 5) == ["a", "b"])
+    #expect(try known.sizes("a", "c", "gone", at: 6) == [nil, nil, nil])
+    #expect(known.names(at: 6) == nil)
   }
 
   @Test("Older answers do not hide this mount's own changes")
   func changes() throws {
-    var known = MetadataCache(.seconds(50), countMax: 100)
-    let (old, new) = (Self.info(1), Self.info(1, version: 2))
+    let known = try Known(seconds: 50)
     // Files are created, removed and written while a listing is being received.
-    known.recordChange(try Self.place("made"), to: Self.info(3), asked: Self.at(0), at: Self.at(2))
-    known.recordChange(try Self.place("removed"), to: nil, asked: Self.at(0), at: Self.at(2))
-    known.recordChange(new, asked: Self.at(0), at: Self.at(2))
-    known.forget(try Self.place("doubtful"), at: Self.at(2))
-    let entries = [Self.entry("removed", Self.info(4)), Self.entry("written", old)]
-    known.recordListedEntries(entries, in: Self.directory, asked: Self.at(1), now: Self.at(3))
-    known.recordCompleteListing(of: Self.directory, asked: Self.at(1), now: Self.at(3))
-    let names = ["made", "removed", "written", "doubtful", "other"]
-    #expect(try names.map { try Self.size($0, known, at: 4) } == [1, 0, 2, nil, 0])
-    // The listing is incomplete while one of its names is uncertain.
-    #expect(known.entries(of: Self.directory, at: Self.at(4)) == nil)
-    known.forgetNames(of: Self.directory, at: Self.at(5))
-    known.recordListedEntries(entries, in: Self.directory, asked: Self.at(4), now: Self.at(6))
-    known.recordCompleteListing(of: Self.directory, asked: Self.at(4), now: Self.at(6))
-    #expect(try names.allSatisfy { try Self.size($0, known, at: 6) == nil })
+    known.at(2).recordChange(of: try PathComponent("made"), in: Self.directory, to: Self.info(3), asked: Self.at(0))
+    known.at(2).recordChange(of: try PathComponent("removed"), in: Self.directory, to: nil, asked: Self.at(0))
+    known.at(2).recordChange(Self.info(1, version: 2), asked: Self.at(0))
+    known.at(2).forget(try PathComponent("doubtful"), in: Self.directory)
+    #expect(try known.sizes("made", "removed", at: 2) == [1, 0])
+    let files = ["removed": Self.info(4), "written": Self.info(1)]
+    known.list(files, asked: 1, at: 3)
+    #expect(try known.sizes("made", "removed", "written", "doubtful", "other", at: 4) == [nil, nil, 2, nil, 0])
+    #expect(known.names(at: 4) == nil)
+    known.at(5).forgetContents(of: Self.directory)
+    known.list(files, asked: 4, at: 6)
+    #expect(try known.sizes("removed", "written", "other", at: 6) == [nil, nil, nil])
   }
 
   @Test("The latest of several concurrent changes counts, and none if one took too long")
   func order() throws {
-    var known = MetadataCache(.seconds(5), countMax: 100)
+    let known = try Known(seconds: 5)
     let versions = (1...5).map { Self.info(1, version: $0) }
-    func version(at second: Int) -> UInt64? { known.info(of: versions[0].id, at: Self.at(second))?.info.version }
-    known.recordChange(versions[2], asked: Self.at(1), at: Self.at(2))
-    known.recordChange(versions[1], asked: Self.at(0), at: Self.at(3))
+    func version(at second: Int) -> UInt64? { known.at(second).info(of: versions[0].id)?.info.version }
+    known.at(2).recordChange(versions[2], asked: Self.at(1))
+    known.at(3).recordChange(versions[1], asked: Self.at(0))
     #expect(version(at: 3) == 3)
-    known.recordChange(versions[3], asked: Self.at(2), at: Self.at(3))
+    known.at(3).recordChange(versions[3], asked: Self.at(2))
     #expect(version(at: 3) == 4)
     // This change began before all others.
-    known.recordChange(versions[4], asked: Self.at(-1), at: Self.at(4))
+    known.at(4).recordChange(versions[4], asked: Self.at(-1))
     #expect(version(at: 4) == nil)
-    known.recordInfo(versions[3], asked: Self.at(3), at: Self.at(5))
+    known.at(5).record(versions[3], asked: Self.at(3))
     #expect(version(at: 5) == nil)
-    known.recordInfo(versions[4], asked: Self.at(4), at: Self.at(5))
+    known.at(5).record(versions[4], asked: Self.at(5))
     #expect(version(at: 5) == 5)
   }
 
-  @Test("The cache is limited, and starts again when it is full")
+  @Test("The cache is limited, and frees expired answers")
   func bounds() throws {
-    var known = MetadataCache(.seconds(50), countMax: 100)
-    for number in 1...1_001 {
-      let place = try Self.place("\(number)")
-      known.recordLookup(Self.info(UInt64(number)), at: place, asked: Self.at(1), now: Self.at(1))
-      #expect(known.byteCount <= 101 * MetadataCache.entryByteCount)
-    }
-    // An older answer might contradict a change whose record was dropped, so it is ignored.
-    known.recordLookup(Self.info(1), at: try Self.place("late"), asked: Self.at(0), now: Self.at(1))
-    #expect(try Self.size("late", known, at: 1) == nil)
-    #expect(try Self.size("1001", known, at: 1) == 1)
+    let known = try Known(seconds: 50)
+    let cache = known.at(1).cache
+    let countMax = cache.with { cache, _ in cache.countMax }
+    for number in 1...countMax { try known.look(up: "\(number)", Self.info(UInt64(number)), asked: 1, at: 1) }
+    #expect(cache.with { cache, _ in cache.count } <= countMax)
+    #expect(try known.sizes("1", "\(countMax)", at: 1) == [nil, 1])
+    known.at(60).forgetDescription(of: Self.info(1).id)
+    #expect(cache.with { cache, _ in cache.byteCount } == 0)
   }
 
   @Test("The second lookup in a directory causes a listing, which stays short in large directories")
@@ -164,15 +168,11 @@ struct KnownFilesTests {
 
   @Test("A program that walks through directories causes a listing with its first lookup")
   func walk() throws {
-    var known = MetadataCache(.seconds(50), countMax: 100)
-    func looks(in node: UInt64) -> Int {
-      for count in 1...3 {
-        let begins = known.startsPrefetch(
-          in: FUSENode(rawValue: node), below: Self.directory, isKnown: false, at: Self.at(0))
-        if begins { return count }
-      }
-      return 0
+    let known = try Known(seconds: 50)
+    let counts = try (10...13).map { (number: UInt64) in
+      try known.look(up: "\(number)", Self.info(number), asked: 0, at: 0)
+      return (1...3).first { _ in known.at(0).startPrefetch(of: .id(Self.info(number).id), isNameCached: false) != nil }
     }
-    #expect([10, 11, 12, 13].map(looks) == [2, 2, 1, 1])
+    #expect(counts == [2, 2, 1, 1])
   }
 }

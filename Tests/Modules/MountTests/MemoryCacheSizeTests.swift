@@ -68,7 +68,7 @@ struct MemoryCacheSizeTests {
       let many = DirectoryPage(
         entries: (0..<100_000).map { DirectoryEntry(name: "\($0)", id: id, type: .file, info: nil) },
         nextCursor: nil)
-      mount.filesystem.storeListing(OpenDirectoryListing(many, askedAt: .now), directory.handle)
+      mount.filesystem.storeListing(OpenDirectoryListing(many), directory.handle)
       #expect(mount.filesystem.cacheMemoryUsage.isFull)
       #expect(try await mount.read(mount.open(file.node, O_RDONLY)) == Array("text".utf8))
       #expect(await mount.ask(.releasedir(directory.handle)) == .done)
@@ -85,7 +85,7 @@ struct MemoryCacheSizeTests {
         nextCursor: last ? nil : Array("\(numbers.upperBound)".utf8))
     }
     let kept = MountLimits.deliveredNamesKeptMin
-    var names = OpenDirectoryListing(page(0..<2 * kept), askedAt: .now)
+    var names = OpenDirectoryListing(page(0..<2 * kept))
     // The program may still request all of these.
     names.dropDeliveredNames()
     #expect(names.entriesUnlessDropped(from: 0)?.count == 2 * kept)

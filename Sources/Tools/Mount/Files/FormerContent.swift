@@ -117,9 +117,9 @@ extension MountedTree {
       }
       guard let restored else { return }
       self.recordNewVersion(restored)
-      self.withMetadataCache { $0.recordChange(restored, asked: asked, at: $1) }
+      self.timedLeases?.recordChange(restored, asked: asked)
     } catch {
-      self.dropFromMetadataCache(node)
+      self.dropFromCache(node)
       self.logError(error, "the former content of \(self.pathForLog(of: node, nil)) is lost")
     }
   }

@@ -11,8 +11,6 @@ struct OpenDirectoryListing: Sendable {
   private var droppedCount = 0
   /// Index of the first entry of the last page. Only that page's entries may still have descriptions.
   private var lastPageStart = 0
-  /// The moment before the first page was requested; nil if names may be stale.
-  private(set) var freshSince: ContinuousClock.Instant?
   /// Where the next page begins; nil after the last one.
   private(set) var nextPageCursor: [UInt8]?
   /// Whether a program has begun to read. If it starts again from the beginning, it wants the present names.
@@ -20,8 +18,7 @@ struct OpenDirectoryListing: Sendable {
   /// Size in memory.
   private(set) var byteCount: Int
 
-  init(_ page: DirectoryPage, askedAt moment: ContinuousClock.Instant) {
-    self.freshSince = page.isStale ? nil : moment
+  init(_ page: DirectoryPage) {
     self.entries = page.entries
     self.nextPageCursor = page.nextCursor
     self.byteCount = Self.byteCount(of: page.entries[...])
@@ -50,7 +47,6 @@ struct OpenDirectoryListing: Sendable {
     }
     for index in self.lastPageStart..<self.entries.count { self.entries[index].info = nil }
     self.lastPageStart = self.entries.count
-    if page.isStale { self.freshSince = nil }
     self.entries += page.entries
     self.nextPageCursor = page.nextCursor
     self.byteCount += Self.byteCount(of: page.entries[...])

@@ -10,6 +10,8 @@ extension LeaseCache {
     /// How the request has named the leased directory; nil if it has named only a file in it.
     let directory: DirectoryReference?
     let ticket: Ticket
+    /// When the answer expires; nil if it lasts until the leader recalls it.
+    var end: Instant?
   }
 
   /// An unfinished change of a name through this mount. The leader sends no recall for it.
@@ -42,7 +44,7 @@ extension LeaseCache {
   ///   - name: nil if the request has named the file by its id.
   mutating func record(_ info: FileInfo?, named name: PathComponent?, _ granted: Granted, at now: Instant) {
     guard self.accept(granted, at: now) else { return }
-    if let info { self.recordDescription(info, granted) }
+    if let info { self.recordDescription(info, granted, at: now) }
     if let name, !self.isChanged(name, granted, since: granted.ticket) {
       if let info, self.coversNames(of: info.id, granted) {
         self.update(granted.grant.directory) { $0.set(name, to: .file(.init(id: info.id, type: info.type))) }
@@ -65,7 +67,7 @@ extension LeaseCache {
         isPartOfListing = false
         continue
       }
-      if let info = entry.info { self.recordDescription(info, granted) }
+      if let info = entry.info { self.recordDescription(info, granted, at: now) }
       if self.coversNames(of: entry.id, granted), !self.isChanged(name, granted, since: granted.ticket) {
         self.update(id) { $0.set(name, to: .file(.init(id: entry.id, type: entry.type))) }
       } else if isPartOfListing {
@@ -102,7 +104,7 @@ extension LeaseCache {
     let id = granted.grant.directory
     guard self.expiry != nil, !self.returning.contains(id) else { return false }
     // Note the lease in any case, so that it is returned later.
-    self.addLease(of: id, at: now)
+    self.addLease(of: id, until: granted.end, at: now)
     guard granted.grant.isUsable, !self.isStopped(granted.ticket, by: .directory(id)) else { return false }
     if granted.directory == .root { self.root = id }
     let (ticket, coversAbsentNames) = (self.fences.takeTicket(), self.coversAbsentNames(granted))
@@ -117,11 +119,11 @@ extension LeaseCache {
     self.fences.stops(ticket, about: subject)
   }
 
-  private mutating func recordDescription(_ info: FileInfo, _ granted: Granted) {
+  private mutating func recordDescription(_ info: FileInfo, _ granted: Granted, at now: Instant) {
     guard !granted.grant.uncoveredDescriptions.contains(info.id), !info.isStale,
       !self.isStopped(granted.ticket, by: .description(info.id))
     else { return }
-    self.store(info, under: granted.grant.directory)
+    self.store(info, under: granted.grant.directory, until: granted.end, at: now)
   }
 
   private func coversNames(of file: FileID, _ granted: Granted) -> Bool {

@@ -12,8 +12,14 @@ struct LeaseCache: Sendable {
   struct Description: Sendable {
     let info: FileInfo
     let directory: FileID
+    /// When it expires; nil if it lasts until the leader recalls it.
+    let end: Instant?
+
+    func hasEnded(at now: Instant) -> Bool { self.end.map { $0 <= now } ?? false }
   }
 
+  /// The approximate memory for one name or description.
+  static let entryByteCount: Int = 512
   /// A lease is returned after this time without use.
   static let idleTime = Duration.seconds(60)
   /// A lease that only delays other clients is returned earlier: after this many recalls, and this time without use.
@@ -43,7 +49,7 @@ struct LeaseCache: Sendable {
   init(countMax: Int) { self.countMax = countMax }
 
   /// Approximate size in memory.
-  var byteCount: Int { (self.count + self.directories.count) * MetadataCache.entryByteCount }
+  var byteCount: Int { (self.count + self.directories.count) * Self.entryByteCount }
 
   func id(of reference: DirectoryReference) -> FileID? {
     switch reference {
@@ -74,7 +80,9 @@ struct LeaseCache: Sendable {
   }
 
   mutating func description(of file: FileID, at now: Instant) -> Description? {
-    guard self.isValid(at: now), let description = self.descriptions[file] else { return nil }
+    guard self.isValid(at: now), let description = self.descriptions[file], !description.hasEnded(at: now) else {
+      return nil
+    }
     self.noteUse(of: description.directory, at: now)
     return description
   }
@@ -88,18 +96,21 @@ struct LeaseCache: Sendable {
     // Reading through the subscript would copy the directory.
     return self.update(id) { directory in
       directory.noteUse(at: now)
-      return directory.answer(name)
+      return directory.hasEnded(at: now) ? nil : directory.answer(name)
     } ?? nil
   }
 
-  /// All entries of a directory, without descriptions; nil if the domain must be asked.
+  /// All entries of a directory, with the cached descriptions; nil if the domain must be asked.
   mutating func entries(of reference: DirectoryReference, at now: Instant) -> [DirectoryEntry]? {
-    guard self.isValid(at: now), let id = self.id(of: reference), self.directories[id]?.knowsAllNames == true else {
+    guard self.isValid(at: now), let id = self.id(of: reference), self.directories[id]?.knowsAllNames == true,
+      self.directories[id]?.hasEnded(at: now) == false
+    else {
       return nil
     }
     self.noteUse(of: id, at: now)
     return self.directories[id]?.files.map {
-      DirectoryEntry(name: $0.key.description, id: $0.value.id, type: $0.value.type, info: nil)
+      DirectoryEntry(
+        name: $0.key.description, id: $0.value.id, type: $0.value.type, info: self.descriptions[$0.value.id]?.info)
     }
   }
 
@@ -108,13 +119,17 @@ struct LeaseCache: Sendable {
 
   // MARK: Storing
 
-  mutating func addLease(of directory: FileID, at now: Instant) {
+  mutating func addLease(of directory: FileID, until end: Instant? = nil, at now: Instant) {
     if self.directories[directory] == nil { self.directories[directory] = LeasedDirectory(at: now) }
+    if let end { self.update(directory) { $0.limit(to: end, at: now) } }
     self.noteUse(of: directory, at: now)
   }
 
-  mutating func store(_ info: FileInfo, under directory: FileID) {
-    if let former = self.descriptions.updateValue(Description(info: info, directory: directory), forKey: info.id) {
+  mutating func store(_ info: FileInfo, under directory: FileID, until end: Instant? = nil, at now: Instant) {
+    // Without recalls, an older answer can follow a newer one.
+    if end != nil, let known = self.description(of: info.id, at: now), known.info.version > info.version { return }
+    let description: Description = Description(info: info, directory: directory, end: end)
+    if let former = self.descriptions.updateValue(description, forKey: info.id) {
       if former.directory == directory { return }
       self.update(former.directory) { _ = $0.describedFiles.remove(info.id) }
     }
@@ -131,9 +146,7 @@ struct LeaseCache: Sendable {
     switch recall {
     case .description(let file, let directories):
       self.fences.set(.description(file))
-      if let former = self.descriptions.removeValue(forKey: file) {
-        self.update(former.directory) { _ = $0.describedFiles.remove(file) }
-      }
+      self.removeDescription(of: file)
       for id in directories { self.update(id) { $0.recallCount += 1 } }
     case .names(let file, let directories):
       self.fences.set(.names(file))
@@ -156,6 +169,24 @@ struct LeaseCache: Sendable {
     case .allDescriptions, .everything:
       self.fences.setForEverything()
       self.forgetAllContents()
+    }
+  }
+
+  private mutating func removeDescription(of file: FileID) {
+    guard let former = self.descriptions.removeValue(forKey: file) else { return }
+    self.update(former.directory) { _ = $0.describedFiles.remove(file) }
+  }
+
+  /// Frees the memory of leases that have ended by time.
+  private mutating func removeEnded(at now: Instant) {
+    for (id, directory) in self.directories where directory.end != nil {
+      for file in directory.describedFiles where self.descriptions[file]?.hasEnded(at: now) == true {
+        self.removeDescription(of: file)
+      }
+      guard directory.hasEnded(at: now), directory.prefetch.isIdle(at: now),
+        self.directories[id]?.describedFiles.isEmpty == true
+      else { continue }
+      self.count -= self.directories.removeValue(forKey: id)?.count ?? 0
     }
   }
 
@@ -182,6 +213,7 @@ struct LeaseCache: Sendable {
     guard now - (self.fencePeriodStart ?? now - Self.fencePeriod) >= Self.fencePeriod else { return }
     self.fences.beginPeriod()
     self.fencePeriodStart = now
+    self.removeEnded(at: now)
   }
 
   mutating func loseLeases() {

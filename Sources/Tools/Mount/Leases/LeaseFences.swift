@@ -38,6 +38,9 @@ struct LeaseFences: Sendable {
     return self.lastTicket
   }
 
+  /// Skips tickets, for callers that derive them from the time.
+  mutating func advance(to ticket: Ticket) { self.lastTicket = max(self.lastTicket, ticket) }
+
   mutating func set(_ subject: Subject) { self.present.fences[subject] = self.lastTicket }
 
   /// Stops the answers to all earlier requests.

@@ -37,6 +37,8 @@ struct LeasedDirectory: Sendable {
   var usableSince: LeaseFences.Ticket?
   /// The same for the time in which the leader must recall absent names.
   var absentNamesCoveredSince: LeaseFences.Ticket?
+  /// When the names expire; nil if they last until the leader recalls them.
+  var end: ContinuousClock.Instant?
   var lastUse: ContinuousClock.Instant
   /// The number of recalls since the last use.
   var recallCount = 0
@@ -52,6 +54,17 @@ struct LeasedDirectory: Sendable {
   var count: Int { self.files.count + self.absentNames.count + self.unknownNames.count + self.describedFiles.count }
 
   var knowsAllNames: Bool { self.isComplete && self.unknownNames.isEmpty }
+
+  func hasEnded(at now: ContinuousClock.Instant) -> Bool { self.end.map { $0 <= now } ?? false }
+
+  /// Prepares for names that expire at `end`. All names expire with the oldest one.
+  mutating func limit(to end: ContinuousClock.Instant, at now: ContinuousClock.Instant) {
+    if self.hasEnded(at: now) {
+      self.forgetAbsentNames()
+      (self.files, self.namesByFile, self.end) = ([:], [:], nil)
+    }
+    self.end = min(self.end ?? end, end)
+  }
 
   mutating func noteUse(at now: ContinuousClock.Instant) { (self.lastUse, self.recallCount) = (now, 0) }
 

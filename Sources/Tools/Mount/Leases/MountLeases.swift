@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-private import Synchronization
 package import Trust
 
 /// Reads names and descriptions under leases, and answers from a ``LeaseCache`` while these last.
@@ -9,33 +8,24 @@ package final class MountLeases: Sendable {
   typealias Instant = ContinuousClock.Instant
 
   let holder: LeaseHolder
-  /// The memory of this cache, and of the mount's other cached data.
-  let memoryUsage: MemoryUsage
+  let cache: SharedLeaseCache
   private let client: Client
   private let root: TreePath
   private let backgroundWork: BackgroundWork
-  private let cache: Mutex<LeaseCache>
 
   /// - Parameter root: the mounted directory. Only its cluster grants leases to the mount.
   package init(_ client: Client, root: TreePath, _ cacheSize: MemoryCacheSize, _ backgroundWork: BackgroundWork) {
     self.holder = LeaseHolder(client, at: root)
-    self.memoryUsage = MemoryUsage(max: cacheSize.readAheadByteCountMax)
     self.client = client
     self.root = root
     self.backgroundWork = backgroundWork
-    self.cache = Mutex(LeaseCache(countMax: cacheSize.cachedMetadataCountMax))
+    self.cache = SharedLeaseCache(cacheSize)
   }
 
   /// Uses the cache. `body` also gets the present time.
   @discardableResult
   func withCache<Value: Sendable>(_ body: (inout LeaseCache, Instant) -> Value) -> Value {
-    let (value, byteCount) = self.cache.withLock { cache in
-      let former = cache.byteCount
-      let value = body(&cache, .now)
-      return (value, cache.byteCount - former)
-    }
-    if byteCount != 0 { self.memoryUsage.add(byteCount) }
-    return value
+    self.cache.with(body)
   }
 
   /// The ticket for a request; nil if it cannot get a lease yet.
@@ -54,24 +44,13 @@ package final class MountLeases: Sendable {
 
   // MARK: Reading
 
-  /// The cached result of a lookup: a description, or nil if the name does not exist. Nil if the domain must be asked.
-  func cachedInfo(of name: PathComponent, in directory: DirectoryReference) -> FileInfo?? {
-    self.withCache { cache, now -> FileInfo?? in
-      switch cache.answer(name, in: directory, at: now) {
-      case nil: return nil
-      case .absent?: return .some(nil)
-      case .file(let target)?: return cache.description(of: target.id, at: now).map { .some($0.info) }
-      }
-    }
-  }
-
   func cachedInfo(of file: FileID) -> FileInfo? { self.withCache { $0.description(of: file, at: $1)?.info } }
 
   func describe(_ path: PathAndFileID) async throws -> FileInfo {
     let place = self.place(of: path)
     let isRoot = path.knownFile == nil && path.path == self.root
     if let place {
-      if let cached = self.cachedInfo(of: place.name, in: place.directory) {
+      if let cached = self.cache.info(of: place.name, in: place.directory) {
         return try cached ?? { throw Self.notFound(path) }()
       }
     } else if let file = isRoot ? self.withCache({ cache, _ in cache.root }) : path.knownFile?.file,
@@ -129,39 +108,17 @@ package final class MountLeases: Sendable {
 
   /// Lists a whole directory in the background if programs look up its names one by one; see ``ListingPrefetch``.
   private func prefetchIfUseful(_ id: FileID, containing path: PathAndFileID) {
-    let begins = self.withCache { cache, now in
-      let parent = cache.directory(describing: id)
-      let isWalk = parent.flatMap { cache.directories[$0]?.prefetch.isTreeWalk(at: now) } ?? false
-      let begins = cache.update(id) { $0.prefetch.startsPrefetch(isOutdated: true, isWalk: isWalk, at: now) } ?? false
-      if begins, let parent { cache.update(parent) { $0.prefetch.recordSubdirectoryListing(at: now) } }
-      return begins
-    }
-    guard begins else { return }
+    guard self.cache.startsPrefetch(of: id, isOutdated: true) else { return }
     let directory =
       path.knownFile.map {
         PathAndFileID(
           path.hasStalePath ? path.path : path.path.parent ?? .root, .init($0.file), isLost: path.hasStalePath)
       } ?? PathAndFileID(self.root)
-    self.backgroundWork.start { await self.prefetch(directory, id) }
-  }
-
-  private func prefetch(_ directory: PathAndFileID, _ id: FileID) async {
-    var (cursor, isWhole): ([UInt8]?, Bool) = (nil, false)
-    // If this fails, names are still looked up one by one.
-    while !isWhole,
-      let (page, isCovered) = try? await self.leasedPage(of: directory, after: cursor, includesInfo: true, waits: true),
-      isCovered
-    {
-      (cursor, isWhole) = (page.nextCursor, page.nextCursor == nil)
-      let continues = self.withCache { cache, _ in
-        // Each name also has a description in the cache.
-        let countMax = cache.countMax / 2
-        return cache.update(id) { $0.prefetch.continuesPrefetch(after: page.entries.count, countMax: countMax) }
+    self.backgroundWork.start {
+      await self.cache.prefetch(id) { cursor in
+        try await self.leasedPage(of: directory, after: cursor, includesInfo: true, waits: true)
+          .flatMap { $0.isCovered ? $0.page : nil }
       }
-      if continues != true { break }
-    }
-    self.withCache { [isWhole] cache, now in
-      _ = cache.update(id) { $0.prefetch.recordPrefetchEnd(isWhole: isWhole, at: now) }
     }
   }
 
