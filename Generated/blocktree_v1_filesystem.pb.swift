@@ -1289,69 +1289,75 @@ public nonisolated struct Blocktree_V1_TrashItem: Sendable {
 }
 
 /// Asks for a new directory.
-public nonisolated struct Blocktree_V1_MakeDirectoryRequest: Sendable {
+public nonisolated struct Blocktree_V1_MakeDirectoryRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The path. The parent directory must exist, unless `parents` is set.
-  public var path: String = String()
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
 
   /// The mode bits; 0 for 0755, unless `exact_mode` is set.
-  public var mode: UInt32 = 0
+  public var mode: UInt32 {
+    get {_storage._mode}
+    set {_uniqueStorage()._mode = newValue}
+  }
 
   /// Whether to create missing parent directories, and to accept an existing directory.
-  public var parents: Bool = false
+  public var parents: Bool {
+    get {_storage._parents}
+    set {_uniqueStorage()._parents = newValue}
+  }
 
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
-    get {_operation ?? Blocktree_V1_OperationId()}
-    set {_operation = newValue}
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {self._operation != nil}
+  public var hasOperation: Bool {_storage._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {self._operation = nil}
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
 
   /// The mode bits, instead of `mode`. Here 0 means mode 0.
   public var exactMode: UInt32 {
-    get {_exactMode ?? 0}
-    set {_exactMode = newValue}
+    get {_storage._exactMode ?? 0}
+    set {_uniqueStorage()._exactMode = newValue}
   }
   /// Returns true if `exactMode` has been explicitly set.
-  public var hasExactMode: Bool {self._exactMode != nil}
+  public var hasExactMode: Bool {_storage._exactMode != nil}
   /// Clears the value of `exactMode`. Subsequent reads from it will return its default value.
-  public mutating func clearExactMode() {self._exactMode = nil}
+  public mutating func clearExactMode() {_uniqueStorage()._exactMode = nil}
 
   /// Attributes for machines that use the tree as their own filesystem. If the parent's `unix.mode` has the set-group-id
   /// bit, the new directory gets the parent's `gid` and that bit.
   public var unix: Blocktree_V1_UnixAttributes {
-    get {_unix ?? Blocktree_V1_UnixAttributes()}
-    set {_unix = newValue}
+    get {_storage._unix ?? Blocktree_V1_UnixAttributes()}
+    set {_uniqueStorage()._unix = newValue}
   }
   /// Returns true if `unix` has been explicitly set.
-  public var hasUnix: Bool {self._unix != nil}
+  public var hasUnix: Bool {_storage._unix != nil}
   /// Clears the value of `unix`. Subsequent reads from it will return its default value.
-  public mutating func clearUnix() {self._unix = nil}
+  public mutating func clearUnix() {_uniqueStorage()._unix = nil}
 
   /// The name of the new directory, if the caller has found its parent before. Not with `parents`.
   public var known: Blocktree_V1_KnownFile {
-    get {_known ?? Blocktree_V1_KnownFile()}
-    set {_known = newValue}
+    get {_storage._known ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._known = newValue}
   }
   /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {self._known != nil}
+  public var hasKnown: Bool {_storage._known != nil}
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {self._known = nil}
+  public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _operation: Blocktree_V1_OperationId? = nil
-  fileprivate var _exactMode: UInt32? = nil
-  fileprivate var _unix: Blocktree_V1_UnixAttributes? = nil
-  fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Answers MakeDirectory.
@@ -4535,6 +4541,11 @@ public nonisolated struct Blocktree_V1_HoldLeasesResponse: Sendable {
   /// no leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
   public var leaseMs: UInt32 = 0
 
+  /// With `renewal`: whether the leader knows `OperationId.forgotten_files`. A lease then covers the description in the
+  /// answer to such an operation, if it has covered the file's former description, or the absence of the new file's
+  /// name, and no recall of these has come meanwhile.
+  public var sparesForgottenFiles: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -5677,61 +5688,109 @@ nonisolated extension Blocktree_V1_MakeDirectoryRequest: SwiftProtobuf.Message, 
   public static let protoMessageName: String = _protobuf_package + ".MakeDirectoryRequest"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}mode\0\u{1}parents\0\u{1}operation\0\u{3}exact_mode\0\u{1}unix\0\u{1}known\0")
 
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _mode: UInt32 = 0
+    var _parents: Bool = false
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _exactMode: UInt32? = nil
+    var _unix: Blocktree_V1_UnixAttributes? = nil
+    var _known: Blocktree_V1_KnownFile? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _mode = source._mode
+      _parents = source._parents
+      _operation = source._operation
+      _exactMode = source._exactMode
+      _unix = source._unix
+      _known = source._known
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.mode) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.parents) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
-      case 5: try { try decoder.decodeSingularUInt32Field(value: &self._exactMode) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._unix) }()
-      case 7: try { try decoder.decodeSingularMessageField(value: &self._known) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularUInt32Field(value: &_storage._mode) }()
+        case 3: try { try decoder.decodeSingularBoolField(value: &_storage._parents) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 5: try { try decoder.decodeSingularUInt32Field(value: &_storage._exactMode) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._unix) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
+        default: break
+        }
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if _storage._mode != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._mode, fieldNumber: 2)
+      }
+      if _storage._parents != false {
+        try visitor.visitSingularBoolField(value: _storage._parents, fieldNumber: 3)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      try { if let v = _storage._exactMode {
+        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 5)
+      } }()
+      try { if let v = _storage._unix {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._known {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
     }
-    if self.mode != 0 {
-      try visitor.visitSingularUInt32Field(value: self.mode, fieldNumber: 2)
-    }
-    if self.parents != false {
-      try visitor.visitSingularBoolField(value: self.parents, fieldNumber: 3)
-    }
-    try { if let v = self._operation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._exactMode {
-      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 5)
-    } }()
-    try { if let v = self._unix {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._known {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_MakeDirectoryRequest, rhs: Blocktree_V1_MakeDirectoryRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.mode != rhs.mode {return false}
-    if lhs.parents != rhs.parents {return false}
-    if lhs._operation != rhs._operation {return false}
-    if lhs._exactMode != rhs._exactMode {return false}
-    if lhs._unix != rhs._unix {return false}
-    if lhs._known != rhs._known {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._mode != rhs_storage._mode {return false}
+        if _storage._parents != rhs_storage._parents {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._exactMode != rhs_storage._exactMode {return false}
+        if _storage._unix != rhs_storage._unix {return false}
+        if _storage._known != rhs_storage._known {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -10288,7 +10347,7 @@ nonisolated extension Blocktree_V1_HoldLeasesRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Blocktree_V1_HoldLeasesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".HoldLeasesResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}recalls\0\u{1}renewal\0\u{3}lease_ms\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}recalls\0\u{1}renewal\0\u{3}lease_ms\0\u{3}spares_forgotten_files\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -10299,6 +10358,7 @@ nonisolated extension Blocktree_V1_HoldLeasesResponse: SwiftProtobuf.Message, Sw
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.recalls) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.renewal) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.leaseMs) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.sparesForgottenFiles) }()
       default: break
       }
     }
@@ -10314,6 +10374,9 @@ nonisolated extension Blocktree_V1_HoldLeasesResponse: SwiftProtobuf.Message, Sw
     if self.leaseMs != 0 {
       try visitor.visitSingularUInt32Field(value: self.leaseMs, fieldNumber: 3)
     }
+    if self.sparesForgottenFiles != false {
+      try visitor.visitSingularBoolField(value: self.sparesForgottenFiles, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -10321,6 +10384,7 @@ nonisolated extension Blocktree_V1_HoldLeasesResponse: SwiftProtobuf.Message, Sw
     if lhs.recalls != rhs.recalls {return false}
     if lhs.renewal != rhs.renewal {return false}
     if lhs.leaseMs != rhs.leaseMs {return false}
+    if lhs.sparesForgottenFiles != rhs.sparesForgottenFiles {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

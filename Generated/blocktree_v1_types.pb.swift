@@ -170,8 +170,8 @@ public nonisolated struct Blocktree_V1_SpaceLimit: Sendable {
 ///
 /// An id stands for one request, including its data. From format level 3, a cluster refuses another request with
 /// OPERATION_REUSED. A retry may divide its data into other messages, and may use another opening of the same file. It
-/// may also change `lease_holder`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the announced sizes, and a
-/// KnownFile beside a path.
+/// may also change `lease_holder`, `forgotten_files`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the
+/// announced sizes, and a KnownFile beside a path.
 public nonisolated struct Blocktree_V1_OperationId: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -187,6 +187,11 @@ public nonisolated struct Blocktree_V1_OperationId: Sendable {
   /// For a change of names by a holder of leases: its id, see HoldLeases. The leader may then omit the recalls of names
   /// and absent names for this holder, which must forget the names in the request before sending it.
   public var leaseHolder: Data = Data()
+
+  /// With `lease_holder`, for any change: up to 8 files whose descriptions the holder has forgotten, and does not cache
+  /// until this operation is answered. The leader may then omit their recalls for this holder. If the outcome stays
+  /// unknown, the holder must end its leases.
+  public var forgottenFiles: [Blocktree_V1_FileId] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -454,7 +459,7 @@ nonisolated extension Blocktree_V1_SpaceLimit: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".OperationId"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}sequence\0\u{3}lease_holder\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}sequence\0\u{3}lease_holder\0\u{3}forgotten_files\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -465,6 +470,7 @@ nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeSingularBytesField(value: &self.session) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
       case 3: try { try decoder.decodeSingularBytesField(value: &self.leaseHolder) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.forgottenFiles) }()
       default: break
       }
     }
@@ -480,6 +486,9 @@ nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProt
     if !self.leaseHolder.isEmpty {
       try visitor.visitSingularBytesField(value: self.leaseHolder, fieldNumber: 3)
     }
+    if !self.forgottenFiles.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.forgottenFiles, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -487,6 +496,7 @@ nonisolated extension Blocktree_V1_OperationId: SwiftProtobuf.Message, SwiftProt
     if lhs.session != rhs.session {return false}
     if lhs.sequence != rhs.sequence {return false}
     if lhs.leaseHolder != rhs.leaseHolder {return false}
+    if lhs.forgottenFiles != rhs.forgottenFiles {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
