@@ -164,7 +164,7 @@ package struct Renames: Sendable {
       let former = try await edit.attributes(of: target.fileID)
       if effect.newOwner == nil { try await Self.inheritAccess(from: former, for: entry, rename, &edit) }
       let successor = Displacement.Successor(
-        name: rename.toName, attributes: try await edit.attributes(of: entry.fileID))
+        name: rename.toName, attributes: try await edit.attributes(of: entry.fileID), key: entry.key)
       // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
       // owner, which would otherwise take that file and its history from their owner, except in a share.
       let keepsOwner = successor.attributes.rules.owner == former.rules.owner || rename.targetAccess.share != nil

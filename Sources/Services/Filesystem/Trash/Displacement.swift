@@ -8,7 +8,7 @@ internal import Trust
 /// Carries out the decision of ``Retention`` in the commit of the operation that takes a file's name or content.
 ///
 /// An edit must not wait for a copy, and does not know whether its commit will fit. So ``run(_:)`` repeats the commit
-/// after making a copy, or with less to keep.
+/// after making a copy or a comparison, or with less to keep.
 final class Displacement: Sendable {
   private struct State {
     /// The file that the last attempt needed a copy of.
@@ -17,6 +17,10 @@ final class Displacement: Sendable {
     /// More than one, because the file can change during a copy.
     var remainingCopyCount: Int = 3
     var copyFailure: FilesystemError?
+    /// The comparison with a renamed file that the last attempt needed.
+    var wantedComparison: (ContentComparison, renamed: InodeRecord, key: FileKey?)?
+    /// Its result: the renamed content, and the former one if they are equal.
+    var compared: (renamed: ContentComparison.Stamp, duplicate: ContentComparison.Stamp?)?
     var hasMovedVersions: Bool = false
     var hasKeptFile: Bool = false
     var hasDeletedVersions: Bool = false
@@ -85,9 +89,16 @@ final class Displacement: Sendable {
     return record
   }
 
-  /// Returns true at most six times: for three copies, and three times to keep less.
+  /// Returns true at most seven times: for a comparison, three copies, and three times to keep less.
   private func prepareRetry(after result: inout DirectoryChangeResponse) async -> Bool {
     guard case .failure(let failure) = result else { return false }
+    if let (comparison, renamed, key) = self.state.withLock({ $0.wantedComparison.take() }), case .keyOutdated = failure
+    {
+      await comparison.compare(stored: renamed, key: key)
+      let duplicate: ContentComparison.Stamp? = await comparison.finish(size: renamed.content.part.size)
+      self.state.withLock { $0.compared = (ContentComparison.Stamp(renamed), duplicate) }
+      return true
+    }
     if let (entry, directory) = self.state.withLock({ $0.fileToCopy.take() }), case .keyOutdated = failure {
       await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
       self.state.withLock { $0.remainingCopyCount -= 1 }
@@ -167,6 +178,10 @@ final class Displacement: Sendable {
   struct Successor: Sendable {
     let name: PathComponent
     let attributes: AttributesPart
+    /// The key of a renamed file, for comparing it with the displaced one.
+    var key: FileKey?
+    /// The former content that an uploaded file equals.
+    var duplicate: ContentComparison.Stamp?
   }
 
   /// Deletes an entry or moves it to the trash. A truncated file keeps its entry. The caller must have checked the
@@ -188,8 +203,10 @@ final class Displacement: Sendable {
     var retention = self.retention
     // An editor removes the file that it has renamed aside.
     if retention.cause == .removal { retention.cause = .rename }
-    let plan = try await self.plan(
-      for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
+    var plan: Plan?
+    if try await !self.isDuplicate(entry, of: successor, &edit) {
+      plan = try await self.plan(for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
+    }
     if let plan, retention.cause != .restoration {
       try await history.thinBurst(at: plan.name.removalTimeMilliseconds, self.access, &edit)
     }
@@ -205,6 +222,38 @@ final class Displacement: Sendable {
       try await self.delete(entry, history, in: directory, &edit)
     }
     return history.versions
+  }
+
+  /// Whether a file has the content and time of its successor, and the caller may know that.
+  ///
+  /// - Throws: `keyOutdated` if ``run(_:)`` must compare the files first.
+  private func isDuplicate(
+    _ entry: DirectoryEntry, of successor: Successor, _ edit: inout Edit
+  ) async throws(FilesystemError) -> Bool {
+    guard self.mayKeepFile, let former = try await self.readableRecord(entry.fileID, &edit) else { return false }
+    let stamp: ContentComparison.Stamp = ContentComparison.Stamp(former)
+    guard self.retention.cause == .rename, let key = successor.key else { return successor.duplicate == stamp }
+    guard let renamed = try await self.readableRecord(successor.attributes.fileID, &edit),
+      renamed.modified == former.modified, renamed.content.part.size == former.content.part.size
+    else { return false }
+    if let compared = self.state.withLock({ $0.compared }) {
+      return compared.renamed == ContentComparison.Stamp(renamed) && compared.duplicate == stamp
+    }
+    guard
+      let comparison = ContentComparison(
+        with: former, key: entry.key, self.access, for: edit.caller, in: self.filesystem)
+    else { return false }
+    self.state.withLock { $0.wantedComparison = (comparison, renamed, key) }
+    throw .keyOutdated(entry.fileID)
+  }
+
+  /// The stored record of a file; nil if the caller may not read the file, or the edit changes its content.
+  private func readableRecord(_ file: FileID, _ edit: inout Edit) async throws(FilesystemError) -> InodeRecord? {
+    let draft: Edit.RecordDraft = try await edit.draft(file)
+    guard let attributes = draft.currentAttributes, self.access.permits(.read, by: attributes, for: edit.caller),
+      draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
+    else { return nil }
+    return draft.old
   }
 
   /// Displaces a file that has no successor. Its versions go to the trash with it, or are deleted, or stay behind.

@@ -57,6 +57,10 @@ package struct Upload: Sendable {
   /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
   /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
   var modificationTime: Int128?
+  /// Must get all bytes that are sealed; nil if the replaced file is known to differ, or is not kept.
+  var replacedContent: ContentComparison?
+  /// The replaced content, if the complete upload has the same bytes and time.
+  var duplicate: ContentComparison.Stamp?
   /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
   package var announcedByteCount: UInt64?
   /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
@@ -112,6 +116,13 @@ package struct Upload: Sendable {
       &tree, for: content.sectorCount..<content.sectorCount + 1, of: record.fileID, version: record.version)
     self.change = FileContentIO.ChangedContent(content: content, tree: tree)
     self.pipeline = PiecePipeline(PieceCommits(self), after: record)
+    await self.comparison()?.compare(stored: record, key: key)
+  }
+
+  /// The comparison with the replaced file, which ends if their times differ.
+  private mutating func comparison() -> ContentComparison? {
+    if self.replacedContent?.stamp.modified != self.modificationTime { self.replacedContent = nil }
+    return self.replacedContent
   }
 
   /// The size that memory and the link allow for a piece.
@@ -210,6 +221,7 @@ package struct Upload: Sendable {
       return try await self.sealAndCommitPrevious(buffer[...])
     }
     self.keySectorCount += sectors
+    await self.comparison()?.compare(buffer[...], at: self.change.content.size)
     try await self.filesystem.content.write(
       buffer[...], at: self.change.content.size, to: &self.change, key: self.key, version: nil)
     self.change.finishTree()
@@ -230,6 +242,7 @@ package struct Upload: Sendable {
     // Appending does not need the tree nodes that are being committed.
     next.tree.forgetUnchangedNodes()
     try self.ensureKeyCapacity(of: piece.count, in: &next.content)
+    await self.comparison()?.compare(piece, at: next.content.size)
     try await self.filesystem.content.write(piece, at: next.content.size, to: &next, key: self.key, version: nil)
     next.finishTree()
     self.change = next
@@ -282,11 +295,13 @@ package struct Upload: Sendable {
     if self.pipeline != nil || !self.hasCommitRoom(for: self.buffer.count) { try await self.storePiece() }
     var change = self.change
     if !self.buffer.isEmpty {
+      await self.comparison()?.compare(self.buffer[...], at: change.content.size)
       try await self.filesystem.content.write(
         self.buffer[...], at: change.content.size, to: &change, key: self.key, version: self.stored?.version)
     }
     change.finishTree()
     self.buffer = []
+    self.duplicate = await self.comparison()?.finish(size: change.content.size)
     return change
   }
 

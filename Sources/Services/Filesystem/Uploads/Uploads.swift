@@ -36,7 +36,7 @@ package struct Uploads: Sendable {
       let content = ContentPart(
         fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
         modified: self.core.now())
-      return Upload(
+      var upload: Upload = Upload(
         uploads: self, volume: volume, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent,
         name: name,
         hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
@@ -44,6 +44,11 @@ package struct Uploads: Sendable {
         takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
         displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
         change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
+      if upload.displacement.mayKeepFile, let file = place.found?.state, let known = file.lastCachedVersion {
+        upload.replacedContent = ContentComparison(
+          with: known.record, key: file.key, place.access, for: request.caller, in: self.core)
+      }
+      return upload
     }
   }
 
