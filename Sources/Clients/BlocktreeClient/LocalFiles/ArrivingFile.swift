@@ -98,6 +98,12 @@ final class ArrivingFile: Sendable {
     "\(directory)/.btrpc-\(String(UInt64.random(in: .min ... .max), radix: 16)).part"
   }
 
+  /// The time that the disk stores when the file gets this one.
+  func storedTime(for time: Timestamp) throws -> Timestamp {
+    try LocalFile.setTimes(self.descriptor.value, CopiedAttributes(mode: 0, modified: time), self.requestedDestination)
+    return try LocalFile.describe(self.descriptor.value, self.requestedDestination).modified
+  }
+
   // MARK: Bytes
 
   private static let holeBlockByteCount = 4096

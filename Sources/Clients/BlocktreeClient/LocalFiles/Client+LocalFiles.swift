@@ -80,6 +80,15 @@ extension Client {
     return (info, hasChanged)
   }
 
+  /// Opens the session that a write to a path will need. Ignores errors, which that write reports.
+  package func prepareWrite(to path: String, isStreamed: Bool) async {
+    try? await self.core.performRouted(self.treePath(path), timeout: self.timeout, isMutation: true) { attempt in
+      try await attempt.cluster.withOperationID(
+        timeout: self.timeout, &attempt.clusterCallState, for: isStreamed ? .transfer : .small
+      ) { _, _, _ in }
+    }
+  }
+
   private func sendLocalFile(
     _ descriptor: LocalDescriptor, _ description: LocalFile.Description, to path: String, _ writeMode: WriteMode,
     mode: FileMode, modified: Timestamp?,

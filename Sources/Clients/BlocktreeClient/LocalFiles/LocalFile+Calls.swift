@@ -37,6 +37,7 @@ package enum LocalFile {
     package let isSparse: Bool
     /// The numeric user id of the owner.
     package let owner: UInt32
+    let group: UInt32
     /// Names a file of the kind `other` in messages, such as "socket". Not valid for other kinds.
     package let specialTypeName: String
 
@@ -62,7 +63,16 @@ package enum LocalFile {
   }
 
   /// The names in a directory, sorted by their bytes.
-  package static func list(_ path: String) throws -> [String] {
+  package static func list(_ path: String) throws -> [String] { try self.list(path) { _ in true } }
+
+  /// The names of the subdirectories, sorted by their bytes.
+  package static func listDirectories(_ path: String) throws -> [String] {
+    try self.list(path) { $0 == DT_DIR || $0 == DT_UNKNOWN }.filter {
+      (try? self.describe("\(path)/\($0)").kind) == .directory
+    }
+  }
+
+  private static func list(_ path: String, isWantedType: (Int) -> Bool) throws -> [String] {
     guard let directory = self.withPath(path, { opendir($0) }) else { throw BlocktreeError.localFile(path, errno) }
     defer { closedir(directory) }
     var names: [[UInt8]] = []
@@ -72,6 +82,7 @@ package enum LocalFile {
         guard errno == 0 else { throw BlocktreeError.localFile(path, errno) }
         break
       }
+      guard isWantedType(Int(entry.pointee.d_type)) else { continue }
       let name = withUnsafeBytes(of: &entry.pointee.d_name) { Array($0.prefix { $0 != 0 }) }
       if name != [0x2E], name != [0x2E, 0x2E] { names.append(name) }
     }
@@ -221,6 +232,7 @@ extension LocalFile.Description {
     self.isSparse =
       self.kind == .file && self.size > 1 << 16 && UInt64(clamping: status.st_blocks) * 512 < self.size
     self.owner = status.st_uid
+    self.group = status.st_gid
     self.specialTypeName =
       switch status.st_mode & S_IFMT {
       case S_IFSOCK: "socket"

@@ -56,10 +56,12 @@ extension LocalFile {
       LocalWriteOptions(keepsAttributes: modified != nil))
   }
 
-  /// Creates a directory that only its owner may access, and returns true, or accepts an existing one. Symbolic links
+  /// Creates a directory that only its owner may change, and returns true, or accepts an existing one. Symbolic links
   /// are not followed, because a copied tree must not write outside its directory.
-  package static func makeDirectory(_ path: String) throws -> Bool {
-    if self.withPath(path, { mkdir($0, 0o700) }) == 0 { return true }
+  ///
+  /// - Parameter isPublic: whether other users may read it.
+  package static func makeDirectory(_ path: String, isPublic: Bool = false) throws -> Bool {
+    if self.withPath(path, { mkdir($0, isPublic ? 0o755 : 0o700) }) == 0 { return true }
     let code = errno
     guard code == EEXIST, try self.describe(path).kind == .directory else { throw BlocktreeError.localFile(path, code) }
     return false

@@ -11,6 +11,7 @@ package final class OverwriteProtectedFiles: Sendable {
   private struct Written {
     var paths: [LocalFile.Identity: String] = [:]
     var spellings: WrittenSpellings = WrittenSpellings()
+    var unchangedPaths: Set<[UInt8]> = []
 
     mutating func insert(_ path: String, _ identity: LocalFile.Identity) {
       self.paths[identity] = path
@@ -41,6 +42,25 @@ package final class OverwriteProtectedFiles: Sendable {
     }
   }
 
+  /// Treats a file that needs no copy as written. Returns false if the command has already written its name.
+  ///
+  /// - Parameters:
+  ///   - coversAllNames: false if the command may still give the file's other names to new files.
+  ///   - adjust: sets the file's attributes. If it returns false, so does this method.
+  func claimUnchanged(_ path: String, _ identity: LocalFile.Identity, coversAllNames: Bool, _ adjust: () -> Bool) throws
+    -> Bool
+  {
+    try self.written.withLock { written in
+      guard try written.spellings.twin(of: path, list: LocalFile.list) == nil,
+        !coversAllNames || written.paths[identity] == nil, adjust()
+      else { return false }
+      if coversAllNames { written.paths[identity] = path }
+      written.spellings.insert(path)
+      written.unchangedPaths.insert(Array(path.utf8))
+      return true
+    }
+  }
+
   private static func identity(_ path: String) -> LocalFile.Identity? {
     var status = stat()
     guard LocalFile.withPath(path, { lstat($0, &status) }) == 0 else { return nil }
@@ -48,19 +68,21 @@ package final class OverwriteProtectedFiles: Sendable {
       device: UInt64(truncatingIfNeeded: status.st_dev), number: UInt64(truncatingIfNeeded: status.st_ino))
   }
 
-  /// Whether this command has written the file at a path.
+  /// Whether this command has written the file at a path, or found it unchanged.
   package func contains(_ path: String) -> Bool {
     guard let identity = Self.identity(path) else { return false }
-    return self.written.withLock { $0.paths[identity] != nil }
+    return self.written.withLock { $0.paths[identity] != nil || $0.unchangedPaths.contains(Array(path.utf8)) }
   }
 
-  /// Creates a directory that only its owner may access, or accepts an existing one. One created by this command is
+  /// Creates a directory that only its owner may change, or accepts an existing one. One created by this command is
   /// accepted only under the same name.
   ///
+  /// - Parameter mode: the final mode. If all users may read the directory then, they may do so at once, because the
+  ///   repetition of an interrupted copy leaves the permissions alone.
   /// - Returns: whether the directory is new.
-  package func makeDirectory(_ path: String) throws -> Bool {
+  package func makeDirectory(_ path: String, mode: FileMode = 0o700) throws -> Bool {
     try self.written.withLock { written in
-      let isNew = try LocalFile.makeDirectory(path)
+      let isNew = try LocalFile.makeDirectory(path, isPublic: mode.rawValue & 0o055 == 0o055)
       let identity = try LocalFile.describe(path).identity
       if !isNew, let former = try written.formerPath(of: path, identity), !former.utf8.elementsEqual(path.utf8) {
         throw BlocktreeError.wouldOverwriteOwnCopy(path, former)

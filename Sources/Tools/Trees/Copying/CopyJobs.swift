@@ -3,33 +3,45 @@
 internal import Pacing
 
 /// Limits on the work that a copy has in flight. They bound its memory and its descriptors.
-enum CopyLimits {
+package enum CopyLimits {
   /// Larger files get a stream, and a descriptor, of their own.
-  static let smallFileByteCountMax: Int = 256 << 10
+  package static let smallFileByteCountMax: Int = 256 << 10
   static let streamCountMax: Int = 16
   /// As many files as a process stores with one commit.
   static let batchFileCountMax: Int = 64
   static let batchByteCountMax: UInt64 = 1 << 20
-  static let batchCountMax: Int = 4
+  /// The small files since the oldest one in flight. A process cannot recognize a retry that a thousand operations have
+  /// overtaken.
+  static let runningFileCountMax: Int = 256
 }
 
 /// Runs the transfers of a copy: small files in batches, and other files singly.
 ///
 /// A batch needs one switch to a thread that may block, and its requests reach the process together.
 struct CopyJobs<SmallFile: Sendable> {
-  /// A task returns the number of its batch; nil for a single file.
-  typealias Group = ThrowingTaskGroup<Int?, any Error>
+  /// A task returns nil for a single file.
+  typealias Group = ThrowingTaskGroup<EndedBatch?, any Error>
+  /// Without `sharesStream`, the session stream is full, and each file needs a call of its own.
+  typealias CopyBatch = @Sendable ([SmallFile], _ sharesStream: Bool) async throws -> Void
 
-  private let copyBatch: @Sendable ([SmallFile]) async throws -> Void
+  private struct RunningBatch {
+    let byteCount: UInt64
+    let runningCount: Int
+    let sharesStream: Bool
+  }
+
+  private let copyBatch: CopyBatch
   /// Sizes the batches of an upload, behind which other writers wait in the log; nil for a download.
   private let pacer: Pacer?
   private var batch: [SmallFile] = []
   private var batchByteCount: UInt64 = 0
-  private var batchNumber: Int = 0
-  private var runningBatches: Set<Int> = []
+  private var window: BatchWindow = BatchWindow()
+  private var startedFileCount: Int = 0
+  /// By the number of their first file.
+  private var runningBatches: [Int: RunningBatch] = [:]
   private var streamCount: Int = 0
 
-  init(isUpload: Bool = false, copyBatch: @escaping @Sendable ([SmallFile]) async throws -> Void) {
+  init(isUpload: Bool = false, copyBatch: @escaping CopyBatch) {
     self.pacer = isUpload ? Pacer() : nil
     self.copyBatch = copyBatch
   }
@@ -59,28 +71,44 @@ struct CopyJobs<SmallFile: Sendable> {
 
   private mutating func startBatch(in group: inout Group) async throws {
     if self.batch.isEmpty { return }
-    // Wait for the oldest batch: a process cannot recognize a retry that a thousand operations have overtaken.
-    let oldest: Int = self.batchNumber - CopyLimits.batchCountMax
-    while self.runningBatches.contains(oldest), try await self.waitForOne(in: &group) {}
+    while !self.hasRoomForBatch, try await self.waitForOne(in: &group) {}
+    let sharesStream: Bool = self.runningBatches.values.count(where: \.sharesStream) < BatchWindow.countMin
     let transfer: Pacer.Transfer? = await self.pacer?.beginInTurn(Int(clamping: self.batchByteCount))
-    group.addTask { [copyBatch, batch, batchNumber, pacer] in
+    group.addTask { [copyBatch, batch, startedFileCount, pacer] in
+      let start: ContinuousClock.Instant = .now
       var wasDelivered: Bool = false
       defer { if let transfer { pacer?.end(transfer, wasDelivered: wasDelivered) } }
-      try await copyBatch(batch)
+      try await copyBatch(batch, sharesStream)
       wasDelivered = true
-      return batchNumber
+      return EndedBatch(firstFile: startedFileCount, time: start.duration(to: .now))
     }
-    self.runningBatches.insert(self.batchNumber)
-    self.batchNumber += 1
+    self.runningBatches[self.startedFileCount] = RunningBatch(
+      byteCount: self.batchByteCount, runningCount: self.runningBatches.count + 1, sharesStream: sharesStream)
+    self.startedFileCount += self.batch.count
     (self.batch, self.batchByteCount) = ([], 0)
+  }
+
+  private var hasRoomForBatch: Bool {
+    guard let oldest = self.runningBatches.keys.min() else { return true }
+    return self.runningBatches.count < self.window.count
+      && self.startedFileCount + self.batch.count - oldest <= CopyLimits.runningFileCountMax
   }
 
   /// Returns false if no task is running.
   private mutating func waitForOne(in group: inout Group) async throws -> Bool {
     guard let ended = try await group.next() else { return false }
-    if let number = ended { self.runningBatches.remove(number) } else { self.streamCount -= 1 }
+    if let ended, let batch = self.runningBatches.removeValue(forKey: ended.firstFile) {
+      self.window.record(byteCount: batch.byteCount, runningCount: batch.runningCount, time: ended.time)
+    } else {
+      self.streamCount -= 1
+    }
     return true
   }
+}
+
+struct EndedBatch: Sendable {
+  let firstFile: Int
+  let time: Duration
 }
 
 extension Array where Element: Sendable {

@@ -16,23 +16,24 @@ package struct DownloadCopy: Sendable {
   let replacesFiles: Bool
   /// The files written by this copy. Another file with the same local name must not overwrite them.
   let written = OverwriteProtectedFiles()
+  /// Nil unless files of the same size and time are skipped.
+  private let unchanged: UnchangedLocalFiles?
 
   package init(
     source: any DownloadSource, results: CopyResults, progress: any CopyProgress, isRecursive: Bool,
-    followsNamedLinks: Bool, keepsAttributes: Bool, replacesFiles: Bool = true
+    followsNamedLinks: Bool, keepsAttributes: Bool, replacesFiles: Bool = true, skipsUnchanged: Bool = false
   ) {
     (self.source, self.results, self.progress, self.isRecursive) = (source, results, progress, isRecursive)
     (self.followsNamedLinks, self.keepsAttributes) = (followsNamedLinks, keepsAttributes)
     self.replacesFiles = replacesFiles
+    self.unchanged = skipsUnchanged ? UnchangedLocalFiles(written: self.written) : nil
   }
 
-  /// Directories up to this size are listed together with their siblings.
-  private static let smallDirectoryByteCountMax: UInt64 = 16 << 10
-
-  private struct SmallFile: Sendable {
+  /// A file or symbolic link.
+  private struct File: Sendable {
     let remote: RemotePath
     let local: String
-    let size: UInt64
+    let info: FileInfo
     let arrival: LocalWriteOptions
   }
 
@@ -41,10 +42,12 @@ package struct DownloadCopy: Sendable {
     let remote: RemotePath
     let local: String
     /// Nil if the details were not requested yet.
-    var info: FileInfo?
+    var info: Result<FileInfo, any Error>?
     /// Whether the user named the file itself, not a directory above it.
     let isNamed: Bool
-    /// The result of listing the directory together with its siblings; nil if that was not tried.
+    /// Whether the walk has looked for an unchanged copy under the file's other names.
+    var hasAwaitedOtherNames: Bool = false
+    /// The result of listing a named directory beside describing it; nil if that was not tried.
     var listing: Result<[DirectoryEntry], any Error>?
   }
 
@@ -68,11 +71,12 @@ package struct DownloadCopy: Sendable {
     /// The directories that get their times at the end. New ones also get their permissions then.
     var directories: [Directory] = []
     var links: [HardLink] = []
+    var listings: ListingsAhead = ListingsAhead()
     /// The destinations of files that have several names.
     var hardLinkTargets: [FileID: String] = [:]
     /// Hashes of the local names of running copies.
     var runningNameHashes: Set<Int> = []
-    /// Items with the same name as a running copy. They begin after that copy has ended.
+    /// Items that begin after the running copies, for example because one of those has the same name.
     var postponedItems: [Item] = []
 
     /// Reserves a local name; false if a running copy may have the same name. Names that differ only in case or in the
@@ -133,28 +137,46 @@ package struct DownloadCopy: Sendable {
 
   /// Copies all items except those that must wait. Returns when they have arrived.
   private func copy(_ items: [Item], _ deferredSteps: inout DeferredSteps) async throws {
-    try await withThrowingTaskGroup(of: Int?.self) { group in
-      var jobs = CopyJobs<SmallFile> { try await self.copyBatch($0) }
-      for item in items { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
+    try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
+      var jobs = CopyJobs<File> { try await self.copyBatch($0, sharesStream: $1) }
+      for page in items.pages {
+        for item in await self.describe(page) { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
+      }
       try await jobs.waitForAll(in: &group)
     }
     for link in deferredSteps.links { try await self.makeLink(link) }
     deferredSteps.links = []
   }
 
+  /// Requests the details of items together. A single tree is listed meanwhile.
+  private func describe(_ items: [Item]) async -> [Item] {
+    guard let client = self.source.batchClient else { return items }
+    let trees: [Item] = self.isRecursive && items.count == 1 && items[0].info == nil ? items : []
+    async let listings: [Result<[DirectoryEntry], any Error>] = trees.concurrentResults {
+      try await client.entries(of: $0.remote.text)
+    }
+    var items: [Item] = items
+    for (index, info) in await items.concurrentResults({ try await self.info(of: $0) }).enumerated() {
+      items[index].info = info
+    }
+    if !trees.isEmpty, (try? items[0].info?.get())?.type == .directory { items[0].listing = await listings.first }
+    return items
+  }
+
+  private func info(of item: Item) async throws -> FileInfo {
+    if let known = item.info { return try known.get() }
+    return try await withErrorPath(item.remote.text) {
+      try await self.source.stat(item.remote.text, followsLink: item.isNamed && self.followsNamedLinks)
+    }
+  }
+
   private func copyTree(
-    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<SmallFile>,
-    _ group: inout CopyJobs<SmallFile>.Group
+    _ item: Item, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<File>,
+    _ group: inout CopyJobs<File>.Group
   ) async throws {
     guard deferredSteps.reserveName(item.local) else { return deferredSteps.postponedItems.append(item) }
     do {
-      let info =
-        if let known = item.info { known } else {
-          try await withErrorPath(item.remote.text) {
-            try await self.source.stat(item.remote.text, followsLink: item.isNamed && self.followsNamedLinks)
-          }
-        }
-      try await self.copy(item, info, &deferredSteps, &jobs, &group)
+      try await self.copy(item, self.info(of: item), &deferredSteps, &jobs, &group)
     } catch {
       try self.results.reportError(error)
     }
@@ -169,50 +191,59 @@ package struct DownloadCopy: Sendable {
   }
 
   private func copy(
-    _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<SmallFile>,
-    _ group: inout CopyJobs<SmallFile>.Group
+    _ item: Item, _ info: FileInfo, _ deferredSteps: inout DeferredSteps, _ jobs: inout CopyJobs<File>,
+    _ group: inout CopyJobs<File>.Group
   ) async throws {
     let (remote, local) = (item.remote, item.local)
     if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
+    let arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
+    let file: File = File(remote: remote, local: local, info: info, arrival: arrival)
     switch info.type {
     case .directory:
-      guard self.isRecursive else { throw CommandFailure("\(remote): this is a directory; use -r to copy it") }
+      guard self.isRecursive else { throw Self.isDirectory(remote) }
+      let listing: Result<[DirectoryEntry], any Error>? = item.listing ?? deferredSteps.listings.take(remote)
       // The user may have closed an existing directory, so it keeps its permissions.
-      let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local) }
+      let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local, mode: info.mode) }
       deferredSteps.directories.append(Directory(path: local, info: info, isNew: isNew))
       let entries: [DirectoryEntry] = try await withErrorPath(remote.text) {
-        if let listing = item.listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
+        if let listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
       }
       for page in entries.pages {
-        var items: [Item] = page.map {
-          Item(remote: remote.appending($0.name), local: LocalPath.join(local, $0.name), info: $0.info, isNamed: false)
+        let items: [Item] = page.map {
+          Item(
+            remote: remote.appending($0.name), local: LocalPath.join(local, $0.name),
+            info: $0.info.map { .success($0) }, isNamed: false)
         }
-        await self.listSmallDirectories(among: &items)
+        if let client = self.source.batchClient { await deferredSteps.listings.list(below: page, of: remote, client) }
         for inside in items { try await self.copyTree(inside, &deferredSteps, &jobs, &group) }
       }
       if info.isStale { throw PathFailure(path: remote.text, error: BlocktreeError.staleListing) }
     case .symbolicLink:
-      let target = try await withErrorPath(remote.text) { try await self.source.readSymbolicLink(remote.text) }
-      try await LocalFile.onThread {
-        try LocalFile.makeSymbolicLink(local, to: target, CopiedAttributes(info), written: self.written)
+      try await jobs.add(to: &group) {
+        do { try await self.copySymbolicLink(file) } catch { try self.results.reportError(error) }
       }
-      self.results.add(local: local, remote: remote.text, info)
     default:
       if self.isRecursive, info.linkCount > 1 {
         if let first = deferredSteps.hardLinkTargets[info.id] {
           return deferredSteps.links.append(HardLink(remote: remote, info: info, local: local, first: first))
         }
+        if self.unchanged != nil, !item.hasAwaitedOtherNames {
+          if try await self.changed(among: [file]).isEmpty {
+            deferredSteps.hardLinkTargets[info.id] = local
+            return
+          }
+          var waiting: Item = item
+          waiting.hasAwaitedOtherNames = true
+          return deferredSteps.postponedItems.append(waiting)
+        }
         deferredSteps.hardLinkTargets[info.id] = local
       }
-      let arrival = LocalWriteOptions(
-        isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
       if info.size <= CopyLimits.smallFileByteCountMax, self.source.batchClient != nil {
-        let file = SmallFile(remote: remote, local: local, size: info.size, arrival: arrival)
         return try await jobs.add(file, byteCount: info.size, to: &group)
       }
       try await jobs.add(to: &group) {
         do {
-          try await self.copyFile(remote, local, arrival)
+          if try await !self.changed(among: [file]).isEmpty { try await self.copyFile(remote, local, arrival) }
         } catch {
           try self.results.reportError(error)
         }
@@ -220,14 +251,43 @@ package struct DownloadCopy: Sendable {
     }
   }
 
-  private func listSmallDirectories(among items: inout [Item]) async {
-    let indices: [Int] = items.indices.filter {
-      guard let info = items[$0].info else { return false }
-      return info.type == .directory && info.size <= Self.smallDirectoryByteCountMax
+  private static func isDirectory(_ path: RemotePath) -> CommandFailure {
+    CommandFailure("\(path): this is a directory; use -r to copy it")
+  }
+
+  /// The files that need a copy.
+  private func changed(among files: [File]) async throws -> [File] {
+    guard let unchanged = self.unchanged else { return files }
+    return try await LocalFile.onThread {
+      files.filter { !unchanged.keepFile($0.local, as: $0.info, isNamed: $0.arrival.isDestinationExplicit) }
     }
-    guard indices.count > 1, let client = self.source.batchClient else { return }
-    let listings = await indices.map { items[$0].remote.text }.concurrentResults { try await client.entries(of: $0) }
-    for (index, listing) in zip(indices, listings) { items[index].listing = listing }
+  }
+
+  private func copySymbolicLink(_ link: File) async throws {
+    let path: String = link.remote.text
+    let target: String = try await withErrorPath(path) { try await self.source.readSymbolicLink(path) }
+    try await LocalFile.onThread {
+      if self.unchanged?.keepSymbolicLink(link.local, to: target, as: link.info) == true { return }
+      try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written)
+      self.results.add(local: link.local, remote: path, link.info)
+    }
+  }
+
+  /// Copies one named file without requesting its details first.
+  package func run(file remote: RemotePath, to local: String) async throws {
+    do {
+      try await self.copyFile(remote, local, LocalWriteOptions(keepsAttributes: self.keepsAttributes))
+    } catch let failure as PathFailure where (failure.error as? BlocktreeError)?.reason == .isDirectory {
+      try self.results.reportError(Self.isDirectory(remote))
+    } catch let failure as PathFailure where (failure.error as? BlocktreeError)?.affectsOneFile == false {
+      throw failure
+    } catch let error as BlocktreeError where error.reason == .localFile {
+      // A local directory of that name is refused before the source is read.
+      let isDirectory: Bool = (try? await self.source.stat(remote.text, followsLink: true))?.type == .directory
+      try self.results.reportError(isDirectory ? Self.isDirectory(remote) : error)
+    } catch {
+      try self.results.reportError(error)
+    }
   }
 
   private func copyFile(_ remote: RemotePath, _ local: String, _ arrival: LocalWriteOptions) async throws {
@@ -240,18 +300,19 @@ package struct DownloadCopy: Sendable {
   }
 
   /// Copies small files with one request each.
-  private func copyBatch(_ files: [SmallFile]) async throws {
+  private func copyBatch(_ files: [File], sharesStream: Bool) async throws {
+    let files: [File] = try await self.changed(among: files)
     guard var client = self.source.batchClient else { return }
-    client.batchesOperations = files.count > 1
+    client.batchesOperations = sharesStream && files.count > 1
     let contents: [Result<FileBytes, any Error>] = await client.onEventLoop { [client] in
       await files.concurrentResults { file in
         try await withErrorPath(file.remote.text) {
-          try await client.readBytes(file.remote.text, count: max(1, Int(file.size)))
+          try await client.readBytes(file.remote.text, count: max(1, Int(file.info.size)))
         }
       }
     }
-    let grown: [SmallFile] = try await LocalFile.onThread {
-      var grown: [SmallFile] = []
+    let grown: [File] = try await LocalFile.onThread {
+      var grown: [File] = []
       for (file, content) in zip(files, contents) {
         do {
           if try !self.writeIfComplete(content.get(), to: file) { grown.append(file) }
@@ -269,7 +330,7 @@ package struct DownloadCopy: Sendable {
   }
 
   /// Returns false, and writes nothing, if the file has grown since it was listed. Blocks.
-  private func writeIfComplete(_ content: FileBytes, to file: SmallFile) throws -> Bool {
+  private func writeIfComplete(_ content: FileBytes, to file: File) throws -> Bool {
     guard content.info.size == UInt64(content.bytes.count) else { return false }
     try LocalFile.writeWhole(content.bytes, to: file.local, CopiedAttributes(content.info), file.arrival)
     self.progress.add(content.info.size)
@@ -281,6 +342,13 @@ package struct DownloadCopy: Sendable {
   /// Makes a hard link. If that fails, for example because the disk does not support links, copies the file again.
   private func makeLink(_ link: HardLink) async throws {
     do {
+      if let unchanged = self.unchanged,
+        try await LocalFile.onThread({
+          self.written.contains(link.first) && unchanged.keepLink(link.local, to: link.first)
+        })
+      {
+        return
+      }
       let isMade = try await LocalFile.onThread {
         // The first copy may have failed, and the path may have another file.
         guard self.written.contains(link.first) else { return false }
@@ -290,7 +358,8 @@ package struct DownloadCopy: Sendable {
         self.results.add(local: link.local, remote: link.remote.text, link.info)
       } else {
         let arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
-        try await self.copyFile(link.remote, link.local, arrival)
+        let file: File = File(remote: link.remote, local: link.local, info: link.info, arrival: arrival)
+        if try await !self.changed(among: [file]).isEmpty { try await self.copyFile(link.remote, link.local, arrival) }
       }
     } catch {
       try self.results.reportError(error)

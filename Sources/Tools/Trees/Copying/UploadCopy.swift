@@ -13,18 +13,22 @@ package struct UploadCopy: Sendable {
   let progress: any CopyProgress
   let isRecursive: Bool
   let keepsAttributes: Bool
+  /// Whether to skip files that have the same size and time at the destination.
+  let skipsUnchanged: Bool
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
   private let copiedNames = CopiedNames()
 
   package init(
-    client: Client, results: CopyResults, progress: any CopyProgress, isRecursive: Bool, keepsAttributes: Bool
+    client: Client, results: CopyResults, progress: any CopyProgress, isRecursive: Bool, keepsAttributes: Bool,
+    skipsUnchanged: Bool
   ) {
     self.client = client
     self.results = results
     self.progress = progress
     self.isRecursive = isRecursive
     self.keepsAttributes = keepsAttributes
+    self.skipsUnchanged = skipsUnchanged
   }
 
   /// A file or directory to copy, and its destination.
@@ -35,6 +39,8 @@ package struct UploadCopy: Sendable {
     let isDestinationExplicit: Bool
     /// The destination's directory, if this copy has created it.
     var directory: FileInfo?
+    /// The file at the destination; nil if there is none, or that is unknown.
+    var present: PresentFile?
 
     package init(local: String, remote: RemotePath, isDestinationExplicit: Bool, directory: FileInfo? = nil) {
       (self.local, self.remote, self.directory) = (local, remote, directory)
@@ -50,6 +56,8 @@ package struct UploadCopy: Sendable {
     let pair: Pair
     let description: LocalFile.Description
     var hasExtendedAttributes: Bool = false
+    /// Whether the destination has this file or link already.
+    var isUnchanged: Bool = false
     /// The result of creating the directory together with its siblings; nil if that was not tried.
     var creation: Result<(info: FileInfo, isNew: Bool), any Error>?
 
@@ -59,6 +67,15 @@ package struct UploadCopy: Sendable {
     }
     var remote: RemotePath { self.pair.remote }
     var local: String { self.pair.local }
+    var present: FileInfo? { self.pair.present?.info }
+    var hasPresentMode: Bool { self.present?.mode == self.description.mode }
+    var isPresentDirectory: Bool { self.description.kind == .directory && self.present?.type == .directory }
+
+    /// Whether copying the item may change its directory's entry.
+    func needsEntry(linkedTo first: Item?) -> Bool {
+      guard let first else { return !self.isUnchanged && !self.isPresentDirectory && self.description.kind != .other }
+      return !self.isUnchanged || !first.isUnchanged || first.present?.id != self.present?.id
+    }
 
     /// Whether the file is read-only and has further names. Adding a name needs permission to write the file.
     var isLinkedReadOnly: Bool { self.description.linkCount > 1 && self.description.mode.rawValue & 0o200 == 0 }
@@ -76,29 +93,36 @@ package struct UploadCopy: Sendable {
   private struct DeferredSteps {
     /// Directories get their attributes after their contents were written.
     var directories: [(item: Item, info: FileInfo)] = []
+    /// The directories whose mode or entries this copy may have changed.
+    var openedDirectories: Set<RemotePath> = []
     /// The first name of each file that has several.
     var hardLinkTargets: [LocalFile.Identity: Item] = [:]
-    var pendingHardLinks: [(item: Item, first: RemotePath)] = []
+    var pendingHardLinks: [(item: Item, first: Item)] = []
+    /// Unchanged files that need another mode.
+    var modeChanges: [(item: Item, info: FileInfo)] = []
+    var presentFiles: PresentFiles
     /// The paths written so far; nil for a single source, which cannot cause conflicts.
     var written: Set<RemotePath>?
   }
 
   /// Copies the local path of each pair to its path in the domain.
   package func run(_ pairs: [Pair]) async throws {
-    var deferredSteps = DeferredSteps()
+    var deferredSteps = DeferredSteps(presentFiles: PresentFiles(self.client))
     if pairs.count > 1 { deferredSteps.written = [] }
-    try await withThrowingTaskGroup(of: Int?.self) { group in
-      var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0) }
+    try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
+      var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
       for page in pairs.pages {
-        for item in try await self.describe(page) {
+        for item in try await self.describeTops(page, &deferredSteps.presentFiles) {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
         }
       }
       try await jobs.waitForAll(in: &group)
     }
+    try await self.setAttributes(of: deferredSteps.modeChanges)
     for (item, first) in deferredSteps.pendingHardLinks { try await self.link(item, to: first) }
+    let linked: Set<RemotePath> = Set(deferredSteps.pendingHardLinks.map(\.first.remote))
     for item in deferredSteps.hardLinkTargets.values where item.isLinkedReadOnly {
-      try await self.setAttributes(item)
+      if !item.isUnchanged || linked.contains(item.remote) { try await self.setAttributes(item) }
     }
     // Deeper directories come first, because the mode of a directory may close it. The first source of a path counts.
     var paths: Set<RemotePath> = []
@@ -106,22 +130,48 @@ package struct UploadCopy: Sendable {
       $0.item.remote.text.utf8.split(separator: UInt8(ascii: "/")).count
     }
     for (_, directories) in levels.sorted(by: { $0.key > $1.key }) {
-      for page in directories.pages {
-        for result in await self.performTogether(page, { try await $0.setAttributes($1.item, of: $1.info) }) {
-          try result.get()
-        }
+      try await self.setAttributes(
+        of: directories.filter {
+          deferredSteps.openedDirectories.contains($0.item.remote) || $0.info.modified != $0.item.description.modified
+        })
+    }
+  }
+
+  private func setAttributes(of items: [(item: Item, info: FileInfo)]) async throws {
+    for page in items.pages {
+      for result in await self.performTogether(page, { try await $0.setAttributes($1.item, of: $1.info) }) {
+        try result.get()
       }
     }
   }
 
   /// Runs `body` for all elements at once, with a copy whose requests share messages.
   private func performTogether<Element: Sendable, Value: Sendable>(
-    _ elements: [Element], _ body: @escaping @Sendable (UploadCopy, Element) async throws -> Value
+    _ elements: [Element], sharesStream: Bool = true,
+    _ body: @escaping @Sendable (UploadCopy, Element) async throws -> Value
   ) async -> [Result<Value, any Error>] {
     if elements.isEmpty { return [] }
     var copy: UploadCopy = self
-    copy.client.batchesOperations = elements.count > 1
+    copy.client.batchesOperations = sharesStream && elements.count > 1
     return await self.client.onEventLoop { [copy] in await elements.concurrentResults { try await body(copy, $0) } }
+  }
+
+  /// Describes the pairs that the user has named, and their destinations if the copy compares them.
+  private func describeTops(_ pairs: [Pair], _ presentFiles: inout PresentFiles) async throws -> [Item] {
+    let items: [Item] = try await self.describe(pairs)
+    guard self.skipsUnchanged else { return items }
+    async let found: [Result<Pair, any Error>] = self.performTogether(items) { copy, item in
+      var pair: Pair = item.pair
+      let follows: Bool = item.description.kind != .symbolicLink && !copy.replacesByName(item)
+      let info: FileInfo? = try? await copy.client.stat(pair.remote.text, followsLink: follows)
+      let target: String? =
+        info?.type == .symbolicLink ? try? await copy.client.readSymbolicLink(pair.remote.text) : nil
+      pair.present = PresentFile(info, target: target)
+      return pair
+    }
+    try await presentFiles.begin(
+      with: items.filter { self.isRecursive && $0.description.kind == .directory }.map { ($0.local, $0.remote) })
+    return try await self.describe(found.map { try $0.get() })
   }
 
   /// Reports the pairs that cannot be described, and leaves them out.
@@ -130,9 +180,11 @@ package struct UploadCopy: Sendable {
       try pairs.compactMap { pair -> Item? in
         do {
           // Follow a link that the user named, except in recursive copies.
+          let description: LocalFile.Description = try LocalFile.describe(pair.local, followsLink: !self.isRecursive)
           return Item(
-            pair: pair, description: try LocalFile.describe(pair.local, followsLink: !self.isRecursive),
-            hasExtendedAttributes: self.keepsAttributes && LocalFile.hasExtendedAttributes(pair.local))
+            pair: pair, description: description,
+            hasExtendedAttributes: self.keepsAttributes && LocalFile.hasExtendedAttributes(pair.local),
+            isUnchanged: pair.present?.matches(description, at: pair.local) ?? false)
         } catch {
           try self.results.reportError(error)
           return nil
@@ -154,7 +206,8 @@ package struct UploadCopy: Sendable {
 
   /// - Parameter info: the current details of the file or directory, if known.
   private func setAttributes(_ item: Item, of info: FileInfo? = nil) async throws {
-    let (path, mode, follows) = (item.remote.text, item.description.mode, item.pair.isDestinationExplicit)
+    let (path, mode) = (item.remote.text, item.description.mode)
+    let follows: Bool = item.pair.isDestinationExplicit || !self.isRecursive
     do {
       _ = try await withErrorPath(path) {
         var changes = CopiedAttributes(item.description).changes
@@ -184,16 +237,21 @@ package struct UploadCopy: Sendable {
       case .file:
         if self.isRecursive, description.linkCount > 1 {
           if let first = deferredSteps.hardLinkTargets[description.identity] {
-            deferredSteps.pendingHardLinks.append((item, first.remote))
+            if item.needsEntry(linkedTo: first) { deferredSteps.pendingHardLinks.append((item, first)) }
             return
           }
           deferredSteps.hardLinkTargets[description.identity] = item
+        }
+        if item.isUnchanged, let present = item.present {
+          if !item.hasPresentMode { deferredSteps.modeChanges.append((item, present)) }
+          return
         }
         guard item.isSmallFile else { fallthrough }
         try await jobs.add(item, byteCount: description.size, to: &group)
       case .other where isTop:
         try await jobs.add(to: &group) { try await self.copyFile(item) }
       case .symbolicLink:
+        if item.isUnchanged { return }
         try await jobs.add(item, byteCount: 0, to: &group)
       case .directory:
         guard self.isRecursive else { throw CommandFailure("\(local): this is a directory; use -r to copy it") }
@@ -218,24 +276,46 @@ package struct UploadCopy: Sendable {
       if let creation = item.creation { try creation.get() } else { try await self.makeDirectory(item) }
     }
     deferredSteps.directories.append((item, info))
+    var isOpen: Bool = !(item.isPresentDirectory && item.hasPresentMode)
+    defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }
+    var present: [RemotePath: PresentFile] = [:]
+    if self.skipsUnchanged, !isNew {
+      present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local)
+    }
     for names in try await LocalFile.onThread({ try LocalFile.list(self.refresh(item).local) }).pages {
       var items: [Item] = try await self.describe(
         names.map { name in
-          Pair(
+          var pair: Pair = Pair(
             local: LocalPath.join(item.local, name), remote: item.remote.appending(name), isDestinationExplicit: false,
             directory: isNew ? info : nil)
+          pair.present = present[pair.remote]
+          return pair
         })
+      if !isOpen, items.contains(where: { $0.needsEntry(linkedTo: nil) }) {
+        _ = await self.open(info, for: item)
+        isOpen = true
+      }
       let indices: [Int] = items.indices.filter {
         items[$0].description.kind == .directory && deferredSteps.written?.contains(items[$0].remote) != true
       }
       let creations = await self.performTogether(indices.map { items[$0] }) { try await $0.makeDirectory($1) }
       for (index, creation) in zip(indices, creations) { items[index].creation = creation }
-      for inside in items { try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group) }
+      for inside in items {
+        if !isOpen, inside.needsEntry(linkedTo: deferredSteps.hardLinkTargets[inside.description.identity]) {
+          _ = await self.open(info, for: item)
+          isOpen = true
+        }
+        try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group)
+      }
     }
   }
 
   /// Makes a directory into which files can be copied, and which is no more accessible than the local one.
   private func makeDirectory(_ item: Item) async throws -> (info: FileInfo, isNew: Bool) {
+    if item.isPresentDirectory, let present = item.present {
+      // With the right mode, the directory is opened only when an entry must change.
+      return (item.hasPresentMode ? present : await self.open(present, for: item), false)
+    }
     let path = item.remote.text
     let mode = FileMode(rawValue: item.description.mode.rawValue & 0o777 | 0o700)
     do {
@@ -249,33 +329,52 @@ package struct UploadCopy: Sendable {
         throw CommandFailure(
           "\(path): a file with this name exists, which is not a directory; remove it, or choose another name")
       }
-      // The directory may be read-only after an earlier copy, so let its owner write. Ignore a refusal: other callers
-      // may be permitted to write already.
-      let open = FileMode(rawValue: present.mode.rawValue & (mode.rawValue | 0o7000) | 0o700)
-      guard open != present.mode else { return (present, false) }
-      let changed = try? await self.client.setAttributes(
-        path, AttributeChanges(mode: open), followsLink: item.pair.isDestinationExplicit)
-      return (changed ?? present, false)
+      return (await self.open(present, for: item), false)
     }
+  }
+
+  /// Lets the owner write to a directory, which may be read-only after an earlier copy. Ignores a refusal: other
+  /// callers may be permitted to write already.
+  private func open(_ present: FileInfo, for item: Item) async -> FileInfo {
+    let open = FileMode(rawValue: present.mode.rawValue & (item.description.mode.rawValue | 0o7000) | 0o700)
+    guard open != present.mode else { return present }
+    let changed = try? await self.client.setAttributes(
+      item.remote.text, AttributeChanges(mode: open), followsLink: item.pair.isDestinationExplicit)
+    return changed ?? present
   }
 
   // MARK: Links
 
   private func makeSymbolicLink(_ item: Item, to target: String) async throws -> FileInfo {
-    let info = try await self.makeOrReplaceLink(item.remote) { try await self.client.makeSymbolicLink($0, to: target) }
-    guard self.keepsAttributes else { return info }
-    let changes = CopiedAttributes(item.description).symbolicLinkChanges
-    return try await self.client.setAttributes(item.remote.text, changes, followsLink: false)
+    let (path, changes) = (item.remote.text, CopiedAttributes(item.description).symbolicLinkChanges)
+    do {
+      try await self.client.makeSymbolicLink(path, to: target)
+    } catch let error as BlocktreeError where error.reason == .alreadyExists {
+      // Replacing an equal link would only fill the trash.
+      if (try? await self.client.readSymbolicLink(path))?.utf8.elementsEqual(target.utf8) == true,
+        let info = try? await self.client.setAttributes(path, changes, followsLink: false)
+      {
+        return info
+      }
+      _ = try await self.client.makeAndRename(item.remote) {
+        try await self.client.makeSymbolicLink($0.text, to: target)
+      }
+    }
+    return try await self.client.setAttributes(path, changes, followsLink: false)
   }
 
   /// Adds another name of a copied file.
-  private func link(_ item: Item, to first: RemotePath) async throws {
+  private func link(_ item: Item, to first: Item) async throws {
+    let existing: String = first.remote.text
     do {
       // If the first name was not copied, an older file may still have it.
-      guard self.copiedNames.contains(first) else {
-        throw CommandFailure("\(first): this was not copied")
+      guard first.isUnchanged || self.copiedNames.contains(first.remote) else {
+        throw CommandFailure("\(existing): this was not copied")
       }
-      let info = try await self.makeOrReplaceLink(item.remote) { try await self.client.makeLink($0, to: first.text) }
+      if first.isUnchanged, first.isLinkedReadOnly {
+        try await self.client.setAttributes(existing, AttributeChanges(mode: self.mode(of: first)), followsLink: false)
+      }
+      let info = try await self.makeOrReplaceLink(item.remote) { try await self.client.makeLink($0, to: existing) }
       self.progress.addFile()
       self.results.add(local: item.local, remote: item.remote.text, info)
     } catch is CancellationError {
@@ -283,6 +382,7 @@ package struct UploadCopy: Sendable {
     } catch {
       // This fails if the names are in different clusters, the file has too many names, or its copy has failed.
       self.results.recordUncopied(.hardLink, of: item.local)
+      if item.isUnchanged, item.hasPresentMode { return }
       try await self.copyFile(item)
       if item.isLinkedReadOnly { try await self.setAttributes(item) }
     }
@@ -302,9 +402,9 @@ package struct UploadCopy: Sendable {
   // MARK: Files
 
   /// Copies small files and symbolic links.
-  private func copyBatch(_ items: [Item]) async throws {
+  private func copyBatch(_ items: [Item], sharesStream: Bool) async throws {
     let contents = try await LocalFile.onThread { items.map { item in Result { try self.readSmall(item) } } }
-    let copies = await self.performTogether(contents) { copy, content -> Copied? in
+    let copies = await self.performTogether(contents, sharesStream: sharesStream) { copy, content -> Copied? in
       guard let (item, content) = try content.get() else { return nil }
       return try await withErrorPath(item.remote.text, isNew: true) { try await copy.copySmall(content, of: item) }
     }

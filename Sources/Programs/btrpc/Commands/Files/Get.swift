@@ -9,7 +9,7 @@ struct Get: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Copy files from the domain to this machine.",
-    usage: "btrpc get [-r] [-p] [-q] [--sealed] <path> ... [<local>]",
+    usage: "btrpc get [-r] [-p] [-q] [--update] [--sealed] <path> ... [<local>]",
     discussion: """
       A file gets its name when it has arrived completely. If it replaces a file, it keeps that file's owner, other \
       names and permissions. Links are followed, and devices and pipes are written to. With -r, permissions, \
@@ -25,6 +25,7 @@ struct Get: ClientCommand {
       EXAMPLES:
         btrpc get /home/ann/report.pdf
         btrpc get -r /home/ann/photos /tmp
+        btrpc get -r --update /home/ann/photos /tmp
         btrpc get /backup/shop.sql - | mysql shop
         btrpc get --sealed /projects/x/plan.pdf
       """)
@@ -36,6 +37,9 @@ struct Get: ClientCommand {
 
   @Flag(name: .shortAndLong, help: "Keep permissions and modification time.")
   var preserve = false
+
+  @Flag(name: .long, help: "Skip files of the same size and modification time. Implies -p.")
+  var update: Bool = false
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -58,6 +62,7 @@ struct Get: ClientCommand {
     guard !(self.decryptsLocally && self.recursive) else {
       throw ValidationError("--sealed takes files, not directories.")
     }
+    if self.update, self.paths.last == "-" { throw ValidationError("--update takes files, not standard output.") }
     guard let first = self.paths.first else { throw ValidationError("Name what to copy.") }
     let sources = self.paths.count == 1 ? [first] : self.paths.dropLast()
     guard let wrong = sources.first(where: { RemotePath(argument: $0) == nil }) else { return }
@@ -98,12 +103,15 @@ struct Get: ClientCommand {
     _ pairs: [(remote: RemotePath, local: String)], _ results: CopyResults, _ client: Client
   ) async throws {
     let sources = pairs.map(\.remote)
-    let total = sources.count == 1 && !self.recursive ? try await Self.size(of: sources[0], client) : nil
+    let isOneFile: Bool = sources.count == 1 && !self.recursive
+    let total = isOneFile && !self.quiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
     let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: self.quiet)
     defer { progress.finish() }
     let copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
-      followsNamedLinks: !self.recursive, keepsAttributes: self.preserve || self.recursive)
+      followsNamedLinks: !self.recursive, keepsAttributes: self.preserve || self.recursive || self.update,
+      skipsUnchanged: self.update)
+    if isOneFile, !self.update { return try await copy.run(file: pairs[0].remote, to: pairs[0].local) }
     try await copy.run(pairs)
   }
 
@@ -122,9 +130,15 @@ struct Get: ClientCommand {
   ) async throws {
     let progress = Progress(pairs.count == 1 ? pairs[0].remote.name ?? "/" : "get", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
-    let arrival = LocalWriteOptions(keepsAttributes: self.preserve, written: OverwriteProtectedFiles())
+    let written: OverwriteProtectedFiles = OverwriteProtectedFiles()
+    let unchanged: UnchangedLocalFiles = UnchangedLocalFiles(written: written)
+    let arrival = LocalWriteOptions(keepsAttributes: self.preserve || self.update, written: written)
     for (remote, local) in pairs {
       do {
+        if self.update {
+          let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
+          if try await LocalFile.onThread({ unchanged.keepFile(local, as: signed, isNamed: true) }) { continue }
+        }
         let info = try await withErrorPath(remote.text) {
           try await client.downloadSealed(remote.text, toFile: local, arrival, progress: progress.makeFileCallback())
         }

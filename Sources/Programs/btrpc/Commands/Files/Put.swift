@@ -9,7 +9,7 @@ struct Put: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "put",
     abstract: "Copy files from this machine into the domain.",
-    usage: "btrpc put [-r] [-p] [-q] <local> ... <path>",
+    usage: "btrpc put [-r] [-p] [-q] [--update] <local> ... <path>",
     discussion: """
       An existing file is replaced when the new one has arrived completely. After an outage, a new address or a new \
       leader, the transfer continues where it was. Holes of sparse files take no space in the domain.
@@ -24,6 +24,7 @@ struct Put: ClientCommand {
       EXAMPLES:
         btrpc put report.pdf /home/ann
         btrpc put -r photos /home/ann
+        btrpc put -r --update photos /home/ann
         mysqldump shop | btrpc put - /backup/shop.sql
       """)
 
@@ -34,6 +35,9 @@ struct Put: ClientCommand {
 
   @Flag(name: .shortAndLong, help: "Keep mode and modification time.")
   var preserve = false
+
+  @Flag(name: .long, help: "Skip files of the same size and modification time. Implies -p.")
+  var update: Bool = false
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -58,6 +62,7 @@ struct Put: ClientCommand {
     if self.paths.dropLast().contains("-"), self.paths.count > 2 {
       throw ValidationError("Standard input cannot be copied together with files.")
     }
+    if self.update, self.paths.first == "-" { throw ValidationError("--update takes files, not standard input.") }
   }
 
   func run(_ client: Client) async throws {
@@ -78,12 +83,13 @@ struct Put: ClientCommand {
       }
       results.add(local: "-", remote: destination.text, info)
     } else if try await !self.copyIfSmall(sources, to: destination, client, results) {
+      async let _ = self.prepareWrite(of: sources[0], to: destination, client)
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
       let copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
-        keepsAttributes: self.preserve || self.recursive)
+        keepsAttributes: self.preserve || self.recursive || self.update, skipsUnchanged: self.update)
       try await copy.run(
         sources.map { source in
           if intoDirectory, let name = LocalPath.name(of: source) {
@@ -101,20 +107,32 @@ struct Put: ClientCommand {
   private func copyIfSmall(
     _ sources: [String], to destination: RemotePath, _ client: Client, _ results: CopyResults
   ) async throws -> Bool {
-    guard sources.count == 1, !self.recursive, !self.preserve, let upload = await SmallUpload(reading: sources[0])
+    guard sources.count == 1, !self.recursive, !self.preserve, !self.update,
+      let upload = await SmallUpload(reading: sources[0])
     else { return false }
     return try await upload.run(to: destination, client, results)
   }
 
+  /// Opens the session for the first write, while the destination is examined. An update may need none.
+  private func prepareWrite(of source: String, to destination: RemotePath, _ client: Client) async {
+    guard !self.update, let file = try? await LocalFile.onThread({ try LocalFile.describe(source, followsLink: true) })
+    else { return }
+    let isStreamed: Bool = file.kind == .file && file.size > CopyLimits.smallFileByteCountMax
+    await client.prepareWrite(to: destination.text, isStreamed: isStreamed)
+  }
+
   /// Whether the destination is an existing directory. Files are then copied into it.
   private func isDirectory(_ destination: RemotePath, _ sources: [String], _ client: Client) async throws -> Bool {
-    if self.recursive, destination.endsWithSlash, sources.count == 1 {
+    do {
+      return try await client.isDirectory(destination, required: sources.count > 1)
+    } catch let failure as PathFailure where (failure.error as? BlocktreeError)?.affectsOneFile == true {
+      guard self.recursive, destination.endsWithSlash, sources.count == 1 else { throw failure }
       // If the destination ends with a slash and does not exist, the source directory becomes the new directory.
       let source = sources[0]
       let kind = try? await LocalFile.onThread { try LocalFile.describe(source).kind }
       if kind == .directory, try await !client.exists(destination.text) { return false }
+      throw failure
     }
-    return try await client.isDirectory(destination, required: sources.count > 1)
   }
 
   private func progress(_ sources: [String]) async throws -> Progress {

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import EmbeddedClusters
+import TestSupport
+import Testing
+
+@Suite("Copying a tree again", .timeLimit(.minutes(15)), .timed)
+struct UpdateCopyTests {
+  private static let functions = """
+    umask 022
+    state() { (cd $1; find . -printf '%p %y %m %n %T@ %l\\n' | sort); }
+    same() { diff -r --no-dereference t out/t; diff <(state t) <(state out/t); }
+    copied() { btrpc "$@" --update --json > json || echo failed; grep -o '"/t/[^"]*"' json | sort | xargs; }
+
+    """
+  private static let tree = """
+    mkdir -p t/a/b t/closed out; echo 1 > t/a/f; echo 2 > t/a/b/g; seq 60000 > t/large; echo 3 > t/closed/h
+    ln t/closed/h t/twin; ln -s a/f t/link; chmod 444 t/twin; chmod 555 t/closed
+    btrpc put -r t /; btrpc get -r /t out
+
+    """
+
+  @Test("--update reads and writes only the files that differ")
+  func update() async throws {
+    try await EmbeddedCluster.with(settings: MetricsTests.Endpoint.settings) { cluster in
+      let endpoint = try await MetricsTests.Endpoint(of: cluster)
+      let scratch = try Scratch()
+      let bash = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      func count(_ method: String) async throws -> Int {
+        let prefix = #"blocktree_calls_total{method="blocktree.v1.FilesystemService/\#(method)""#
+        return try await endpoint.metrics().values.reduce(0) { $0 + ($1.key.hasPrefix(prefix) ? Int($1.value) : 0) }
+      }
+      try await bash.succeed(Self.functions + Self.tree)
+      let expected = ["Stat": 3, "List": 8, "ReadSymbolicLink": 2, "Read": 1, "OpenSession": 0, "SetAttributes": 0]
+      var before: [String: Int] = [:]
+      for method in expected.keys { before[method] = try await count(method) }
+      try await bash.succeed(
+        Self.functions + #"test -z "$(copied put -r t /; copied get -r /t out)"; same; btrpc get /t/a/f single"#)
+      for (method, added) in expected { #expect(try await count(method) - added == before[method], "\(method)") }
+
+      try await bash.succeed(
+        Self.functions + """
+          echo 4 > t/a/b/g; touch -d 2001-01-01 t/a/b/g t/a; chmod 600 t/large; ln t/twin t/third
+          ln -s a/b link; touch -h -r t/link link; mv -T link t/link
+          test "$(copied put -r t /)" = "/t/a/b/g /t/link /t/third"
+          test "$(copied get -r /t out)" = "/t/a/b/g /t/link /t/third"; same
+          chmod u+w t/closed; echo 5 > t/closed/new; chmod u-w t/closed; rm -f t/twin; echo 66 > t/twin
+          test "$(copied put -r t /)" = "/t/closed/new /t/twin"
+          btrpc stat /t/closed | grep 555
+          chmod u+w t/closed out/t/closed
+          test "$(copied get -r /t out)" = "/t/closed/new /t/twin"; same
+          test -z "$(copied put t/large /t; copied get /t/large out/t)"
+          btrpc put --update t/a/f /t/one; test -z "$(copied put t/a/f /t/one)"
+          if btrpc get --update /t/large /t/large out/t; then exit 1; fi
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("Without --update, an unchanged tree adds nothing to the trash")
+  func noVersions() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        Self.functions + Self.tree + """
+          btrpc trash keep /t 1d; btrpc put -r t /; chmod u+w t/closed out/t/closed
+          btrpc trash list /t 2>&1 | grep 'no removed files'
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+}
