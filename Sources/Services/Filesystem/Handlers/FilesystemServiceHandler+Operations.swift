@@ -356,6 +356,7 @@ extension FilesystemServiceHandler {
       var upload = try await self.parts.uploads.beginUpload(
         path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
+      upload.modificationTime = modified
       // The zeros can end within a sector, which is stored then.
       upload.announcedByteCount =
         UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
