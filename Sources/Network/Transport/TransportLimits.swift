@@ -120,8 +120,11 @@ package struct TransportLimits: Hashable, Sendable {
   /// callers with a credential.
   package var totalAnonymousUnreadByteLimit = 64 << 20
 
-  /// The HTTP/2 flow control window of a stream.
-  package var streamWindowByteCount = 1 << 20
+  /// The initial HTTP/2 flow control window of a stream. It holds 1 MiB of a file, including the messages around it.
+  package var streamWindowByteCount: Int = (1 << 20) + (64 << 10)
+
+  /// The size up to which a ``ReceiveWindow`` grows; 0 for no growth.
+  var streamWindowByteCountMax: Int = 16 << 20
 
   /// ``streamWindowByteCount`` for an anonymous caller, whose requests are small.
   static let anonymousWindowByteCount = 16 << 10
@@ -160,6 +163,7 @@ extension TransportLimits {
     limits.maxMessageByteCount = min(self.maxMessageByteCount, self.maxAnonymousMessageByteCount)
     limits.connectionUnreadByteLimit = min(self.connectionUnreadByteLimit, Self.anonymousUnreadByteLimit)
     limits.streamWindowByteCount = min(self.streamWindowByteCount, Self.anonymousWindowByteCount)
+    limits.streamWindowByteCountMax = 0
     limits.sendAheadByteCount = min(self.sendAheadByteCount, Self.anonymousSendAheadByteCount)
     limits.maxCancelledCallBurst = min(self.maxCancelledCallBurst, Self.maxAnonymousCancelledCallBurst)
     limits.cancelledCallsPerSecond = min(self.cancelledCallsPerSecond, Self.anonymousCancelledCallsPerSecond)

@@ -54,6 +54,7 @@ final class ConnectionPair {
   /// - Parameter hasClient: Whether a correct client exists; otherwise the test writes the bytes.
   init(
     _ limits: TransportLimits = TransportLimits(), budget: Int = 64 << 20, hasClient: Bool = true,
+    roundTrip: TimeAmount = .zero,
     inflateInBackground: HTTP2Connection.BackgroundInflater? = nil
   ) throws {
     self.budget = ReceiveBudget(limit: budget)
@@ -72,6 +73,7 @@ final class ConnectionPair {
       })
     try self.server.pipeline.syncOperations.addHandler(handler)
     if hasClient { try self.client.pipeline.syncOperations.addHandler(self.caller) }
+    for end in [self.client, self.server] { end.embeddedEventLoop.advanceTime(by: roundTrip) }
     self.move()
   }
 

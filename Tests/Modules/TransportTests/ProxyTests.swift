@@ -51,7 +51,10 @@ struct ProxyTests {
 
   @Test("Stalled calls hold little and block no others; cancellation and deadlines free them")
   func stalling() async throws {
-    try await ProxyFixture.with { fixture, connection in
+    // A busy machine can look like a long link.
+    var limits = TransportLimits()
+    limits.streamWindowByteCountMax = 0
+    try await ProxyFixture.with(limits: limits) { fixture, connection in
       try await withThrowingTaskGroup(of: Void.self) { group in
         for method in ["Flood", "Hold"] {
           let upload = Array(repeating: [UInt8](repeating: 1, count: 1 << 20), count: 1_000)

@@ -21,6 +21,14 @@ struct ReceiveBudgetTests {
     #expect(total.charge(1000))
     #expect(!total.charge(1))
   }
+
+  @Test("Reservations leave most of each budget to calls, and some to other principals")
+  func reservations() {
+    let total = ReceiveBudget(limit: 800)
+    let principals = (0..<3).map { _ in ReceiveBudget(sharing: total) }
+    #expect(ReceiveBudget(limit: 120, within: principals[0]).reserve(upTo: 500) == 30)
+    #expect(principals.map { $0.reserve(upTo: 500) } == [70, 100, 0])
+  }
 }
 
 @Suite("Promises")

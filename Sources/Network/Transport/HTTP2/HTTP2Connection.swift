@@ -41,6 +41,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   let limits: TransportLimits
   /// Limits the unread bytes of all streams together; nil for no such limit.
   let budget: ReceiveBudget?
+  /// Limits the growth of the windows: ``budget``, if there is one.
+  let growthBudget: ReceiveBudget
   let session: HTTP2Session
   private let events: HTTP2Events
   let isServer: Bool
@@ -58,6 +60,7 @@ final class HTTP2Connection: ChannelInboundHandler {
   private var context: ChannelHandlerContext?
   private var frameRateLimits: FrameRateLimits
   private var keepalive: ConnectionKeepalive
+  private(set) var probe: RoundTripProbe
   private var keepaliveTimer: Scheduled<Void>?
   private var isReading = false
   private var isAborted = false
@@ -86,6 +89,8 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.isProxy = isProxy
     self.limits = limits
     self.budget = budget
+    self.growthBudget = budget ?? ReceiveBudget(limit: limits.connectionUnreadByteLimit)
+    self.probe = RoundTripProbe(at: now)
     self.countProtobufFields = countFields
     self.inflateInBackground = inflateInBackground
     self.serve = serve
@@ -107,6 +112,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   /// The capabilities that the peer has announced.
   var peerCapabilities: Capabilities { self.events.peerCapabilities }
 
+  var now: NIODeadline { self.context?.eventLoop.now ?? .distantPast }
+
   // MARK: The channel
 
   func handlerAdded(context: ChannelHandlerContext) {
@@ -125,11 +132,13 @@ final class HTTP2Connection: ChannelInboundHandler {
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     guard !self.isAborted else { return }
     self.isReading = true
-    self.keepalive.recordActivity(at: context.eventLoop.now)
-    do throws(HTTP2Session.Failure) { try self.session.receive(self.unwrapInboundIn(data)) } catch {
+    let (bytes, now): (ByteBuffer, NIODeadline) = (self.unwrapInboundIn(data), context.eventLoop.now)
+    self.keepalive.recordActivity(at: now)
+    do throws(HTTP2Session.Failure) { try self.session.receive(bytes) } catch {
       return self.abort(context)
     }
-    self.checkFrameRates(at: context.eventLoop.now)
+    self.measureRoundTrip(received: bytes.readableBytes, at: now)
+    self.checkFrameRates(at: now)
     self.processStreamChanges()
   }
 
@@ -159,6 +168,12 @@ final class HTTP2Connection: ChannelInboundHandler {
   }
 
   // MARK: Receiving
+
+  private func measureRoundTrip(received byteCount: Int, at now: NIODeadline) {
+    guard self.limits.streamWindowByteCountMax > 0 else { return }
+    if exchange(&self.events.hasProbeAnswer, with: false) { self.probe.recordAnswer(at: now) }
+    if self.probe.recordData(byteCount, at: now) { self.session.sendProbe() }
+  }
 
   private func checkFrameRates(at now: NIODeadline) {
     let (controls, resets) = (self.events.newControlFrameCount, self.events.newResetCount)

@@ -32,6 +32,8 @@ final class HTTP2Events {
   private(set) var isPeerGoingAway = false
   /// Whether the peer has answered a PING since the connection last looked.
   var hasPingAnswer = false
+  /// Whether the peer has answered a ``RoundTripProbe`` since the connection last looked.
+  var hasProbeAnswer: Bool = false
   /// The capabilities that the peer has announced.
   private(set) var peerCapabilities: Capabilities = []
 
@@ -122,14 +124,18 @@ final class HTTP2Events {
       guard isFlagged, let stream = self.stream(header.stream_id) else { return }
       stream.receivedEnd()
       self.markChanged(stream)
-    // The flag for an acknowledgement has the same bit as the one for the end of a stream.
-    case NGHTTP2_PING: if isFlagged { self.hasPingAnswer = true }
     case NGHTTP2_GOAWAY: self.isPeerGoingAway = true
     default: break
     }
   }
 
+  fileprivate func receivedPing(_ frame: nghttp2_ping) {
+    guard frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 else { return }
+    if frame.opaque_data.0 == HTTP2Session.probeMark { self.hasProbeAnswer = true } else { self.hasPingAnswer = true }
+  }
+
   fileprivate func receivedSettings(_ frame: nghttp2_settings) {
+    if frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 { self.hasProbeAnswer = true }
     for entry in UnsafeBufferPointer(start: frame.iv, count: frame.niv)
     where entry.settings_id == Capabilities.settingID {
       self.peerCapabilities = Capabilities(rawValue: entry.value)
@@ -231,6 +237,8 @@ final class HTTP2Events {
       guard let frame, let events = HTTP2Events.of(record) else { return 0 }
       if frame.pointee.hd.type == UInt8(NGHTTP2_SETTINGS.rawValue) {
         events.receivedSettings(frame.pointee.settings)
+      } else if frame.pointee.hd.type == UInt8(NGHTTP2_PING.rawValue) {
+        events.receivedPing(frame.pointee.ping)
       } else {
         events.receivedFrame(frame.pointee.hd)
       }

@@ -63,7 +63,7 @@ final class HTTP2Session {
     nghttp2_submit_settings(self.session, Self.noFlags, &settings, settings.count)
     // Bytes count against the window of the connection only until this process has received them. The windows of the
     // streams wait for the handlers.
-    let window = max(limits.streamWindowByteCount * 4, Self.initialWindowByteCount)
+    let window = max(limits.streamWindowByteCount * 4, limits.streamWindowByteCountMax * 2, Self.initialWindowByteCount)
     nghttp2_session_set_local_window_size(self.session, Self.noFlags, 0, Int32(clamping: window))
   }
 
@@ -134,12 +134,24 @@ final class HTTP2Session {
 
   /// Lets the peer send this many more bytes on the stream.
   func openWindow(_ stream: HTTP2Stream, _ byteCount: Int) {
-    nghttp2_session_consume_stream(self.session, stream.id, byteCount)
+    nghttp2_submit_window_update(self.session, Self.noFlags, stream.id, Int32(clamping: byteCount))
+  }
+
+  /// The bytes that the peer may still send on the stream, once it has applied our settings.
+  func credit(of stream: HTTP2Stream) -> Int {
+    let applied: Int = Int(nghttp2_session_get_local_settings(self.session, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
+    return Int(nghttp2_session_get_stream_local_window_size(self.session, stream.id))
+      + stream.connection.limits.streamWindowByteCount - applied
   }
 
   // MARK: The connection
 
   func ping() { nghttp2_submit_ping(self.session, Self.noFlags, nil) }
+
+  /// The first byte of the PINGs of a ``RoundTripProbe``.
+  static let probeMark: UInt8 = 1
+
+  func sendProbe() { nghttp2_submit_ping(self.session, Self.noFlags, [Self.probeMark, 0, 0, 0, 0, 0, 0, 0]) }
 
   /// Asks the client to begin no more streams. Streams that it begins before it knows are served.
   func sendShutdownNotice() { nghttp2_submit_shutdown_notice(self.session) }

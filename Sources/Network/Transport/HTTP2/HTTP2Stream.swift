@@ -74,8 +74,9 @@ final class HTTP2Stream {
   private var unchargedByteCount = 0
   /// Counted bytes of messages that the owner has not taken yet. They are part of the connection's budget.
   private var chargedByteCount = 0
-  /// Bytes for which the window has not been opened again.
-  private var pendingWindowByteCount = 0
+  /// The part of `chargedByteCount` that the window's reservation does not cover.
+  private var unreservedByteCount: Int = 0
+  var window: ReceiveWindow
 
   // MARK: The sending side
   private var outgoing = OutgoingMessages()
@@ -92,6 +93,7 @@ final class HTTP2Stream {
   init(_ connection: HTTP2Connection, id: Int32 = 0) {
     self.connection = connection
     self.id = id
+    self.window = ReceiveWindow(connection.limits, growingWithin: connection.growthBudget)
     self.isUnparsed = connection.isProxy
     self.reader = MessageReader(byteCountMax: connection.limits.maxMessageByteCount)
   }
@@ -123,7 +125,8 @@ final class HTTP2Stream {
     else { return nil }
     let byteCount = min(MessageReader.prefixByteCount + received.bytes.count, self.chargedByteCount)
     self.chargedByteCount -= byteCount
-    self.connection.budget?.release(byteCount)
+    self.settleReceiveBudget()
+    self.window.hasReader = true
     self.openWindow()
     var message = received.bytes
     if case .done(let inflated)? = self.inflation.take() {
@@ -266,12 +269,20 @@ final class HTTP2Stream {
   func takeUnparsed() -> [UInt8] {
     guard !self.unparsedBytes.isEmpty else { return [] }
     self.releaseReceiveBudget()
+    self.window.hasReader = true
     return exchange(&self.unparsedBytes, with: [])
   }
 
   func openWindow(by byteCount: Int) {
-    guard !self.hasReceivedEnd, self.isOpen else { return }
-    self.connection.session.openWindow(self, byteCount)
+    guard byteCount > 0, !self.hasReceivedEnd, self.isOpen,
+      self.window.consume(byteCount, at: self.connection.now, distance: self.connection.probe.distance)
+    else { return }
+    let increment: Int = self.window.update(
+      credit: self.connection.session.credit(of: self) + self.unchargedByteCount,
+      missingByteCount: self.messages.isEmpty ? self.reader.missingByteCount : 0)
+    self.settleReceiveBudget()
+    guard increment > 0 else { return }
+    self.connection.session.openWindow(self, increment)
     self.connection.scheduleFlush()
   }
 
@@ -347,6 +358,7 @@ final class HTTP2Stream {
     self.outgoing = OutgoingMessages()
     if self.isInflating { self.inflation = .abandoned }
     self.releaseReceiveBudget()
+    self.window.releaseGrowth()
   }
 
   // MARK: Received messages, for the connection
@@ -365,8 +377,17 @@ final class HTTP2Stream {
   }
 
   private func releaseReceiveBudget() {
-    self.connection.budget?.release(self.chargedByteCount)
     self.chargedByteCount = 0
+    self.settleReceiveBudget()
+  }
+
+  /// Brings the budget up to date. Returns false if additional bytes exceed it.
+  @discardableResult
+  private func settleReceiveBudget() -> Bool {
+    let change: Int = max(self.chargedByteCount - self.window.growth, 0) - self.unreservedByteCount
+    self.unreservedByteCount += change
+    if change < 0 { self.connection.budget?.release(-change) }
+    return change <= 0 || self.connection.budget?.charge(change) ?? true
   }
 
   /// Counts the received bytes.
@@ -377,20 +398,18 @@ final class HTTP2Stream {
     let byteCount = self.unchargedByteCount
     guard byteCount > 0 else { return true }
     self.unchargedByteCount = 0
-    if !self.isUnparsed { self.pendingWindowByteCount += byteCount }
+    self.window.receive(byteCount, at: self.connection.now, distance: self.connection.probe.distance)
     guard self.isOpen, self.refusal == nil else { return true }
     self.chargedByteCount += byteCount
-    return self.connection.budget?.charge(byteCount) ?? true
+    return self.settleReceiveBudget()
   }
 
   /// Lets the peer send more, unless complete messages wait for the owner and the stream holds many bytes. An
   /// incomplete message must continue: the owner cannot take it before it is complete.
   func openWindow() {
-    guard self.pendingWindowByteCount > 0, !self.hasReceivedEnd, self.isOpen else { return }
-    guard self.messages.isEmpty || self.chargedByteCount < self.connection.limits.readAheadByteCount else { return }
-    self.connection.session.openWindow(self, self.pendingWindowByteCount)
-    self.pendingWindowByteCount = 0
-    self.connection.scheduleFlush()
+    guard !self.isUnparsed else { return }
+    let excess: Int = self.messages.isEmpty ? 0 : self.chargedByteCount - self.connection.limits.readAheadByteCount
+    self.openWindow(by: self.window.heldByteCount - max(excess, 0))
   }
 
   // MARK: Sent frames, for nghttp2

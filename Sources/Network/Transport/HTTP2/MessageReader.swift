@@ -10,7 +10,7 @@ struct MessageReader {
   private var prefix = (count: 0, flags: UInt8(0), length: 0)
   /// The incomplete message.
   private var message: [UInt8] = []
-  private var missingByteCount = 0
+  private(set) var missingByteCount = 0
   /// Whether the other side has announced a compression. The reader does not decompress the messages.
   var acceptsCompressed = false
 

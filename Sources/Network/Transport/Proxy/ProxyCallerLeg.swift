@@ -51,7 +51,9 @@ final class ProxyCallerLeg: ProxyLeg, @unchecked Sendable {
     _ head: OutgoingHeaders, to upstream: ProxyUpstream, holding reservation: SharedLimit.Reservation? = nil
   ) {
     guard !self.isFinished, self.stream.refusal == nil else { return }
-    self.pipe.peer = ProxyServerLeg(upstream, for: self, budget: self.pipe.budget, holding: reservation)
+    self.pipe.peer = ProxyServerLeg(
+      upstream, for: self, budget: self.pipe.budget,
+      windowByteCountMax: self.stream.connection.limits.streamWindowByteCountMax, holding: reservation)
     self.pipe.post(.head(head))
     self.streamChanged()
   }

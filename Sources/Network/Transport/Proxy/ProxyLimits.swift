@@ -28,8 +28,9 @@ package enum ProxyLimits {
   /// For the connection from an exposing program to its server.
   static var serverConnection: TransportLimits {
     var limits = self.reverseConnection
-    // gRPC servers disconnect clients that send pings.
+    // gRPC servers disconnect clients that send pings, and windows need pings to grow.
     limits.keepaliveInterval = self.forever
+    limits.streamWindowByteCountMax = 0
     return limits
   }
 }

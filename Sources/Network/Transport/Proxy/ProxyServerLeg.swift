@@ -12,6 +12,7 @@ final class ProxyServerLeg: ProxyLeg, @unchecked Sendable {
   private let upstream: ProxyUpstream
   private let caller: ProxyCallerLeg
   private let budget: ReceiveBudget?
+  private let callerWindowByteCountMax: Int
   private let reservation: SharedLimit.Reservation?
   private var hasPostedHead: Bool = false
 
@@ -20,13 +21,14 @@ final class ProxyServerLeg: ProxyLeg, @unchecked Sendable {
   private var stream: HTTP2Stream { self.pipe.stream }
 
   init(
-    _ upstream: ProxyUpstream, for caller: ProxyCallerLeg, budget: ReceiveBudget?,
+    _ upstream: ProxyUpstream, for caller: ProxyCallerLeg, budget: ReceiveBudget?, windowByteCountMax: Int,
     holding reservation: SharedLimit.Reservation?
   ) {
     self.eventLoop = upstream.connection.eventLoop
     self.upstream = upstream
     self.caller = caller
     self.budget = budget
+    self.callerWindowByteCountMax = windowByteCountMax
     self.reservation = reservation
   }
 
@@ -46,6 +48,7 @@ final class ProxyServerLeg: ProxyLeg, @unchecked Sendable {
 
   private func begin(_ fields: OutgoingHeaders) {
     self.pipe.peer = self.caller
+    self.stream.window.limitGrowth(to: self.callerWindowByteCountMax, within: self.budget)
     guard self.stream.connection.streamCount < ProxyLimits.callsPerServerMax, self.stream.sendRequest(fields) else {
       return self.finish(.failed(Self.broken))
     }

@@ -49,6 +49,21 @@ final class ReceiveBudget: Sendable {
       own: own - byteCount, used: parent.byteCount.load(ordering: .relaxed) - byteCount, mayUseReserve: mayUseReserve)
   }
 
+  /// Counts bytes that may arrive later, as far as memory is plentiful, and returns their number.
+  func reserve(upTo byteCount: Int) -> Int {
+    let reserved: Int = min(byteCount, self.spareByteCount)
+    guard reserved > 0 else { return 0 }
+    if self.charge(reserved) { return reserved }
+    self.release(reserved)
+    return 0
+  }
+
+  /// Reservations end at a quarter of each limit, so that calls keep their room. One principal gets half of that.
+  private var spareByteCount: Int {
+    let own: Int = self.limit / (self.share == nil ? 4 : 8) - self.byteCount.load(ordering: .relaxed)
+    return min(own, self.parent?.spareByteCount ?? own)
+  }
+
   func release(_ byteCount: Int) {
     self.byteCount.subtract(byteCount, ordering: .relaxed)
     self.parent?.release(byteCount)
