@@ -193,11 +193,16 @@ public nonisolated struct Blocktree_V1_BackupPiecesRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// For each piece or range of the last response, in order: whether to send or offer it. Empty in the first request.
+  /// For each piece or range of the oldest unanswered response, in order: whether to send or offer it. Empty in the
+  /// first request.
   public var wanted: [Bool] = []
 
   /// In the first request: whether to send ranges before offers. Earlier releases ignore this, and offer all pieces.
   public var comparesRanges: Bool = false
+
+  /// In the first request: whether the member may send an offer before the data of the previous one, which saves a round
+  /// trip for each offer. Answers and data keep the order of the offers. Earlier releases ignore this.
+  public var acceptsEarlyOffers: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -220,7 +225,8 @@ public nonisolated struct Blocktree_V1_BackupPiecesResponse: @unchecked Sendable
   /// Clears the value of `header`. Subsequent reads from it will return its default value.
   public mutating func clearHeader() {_uniqueStorage()._header = nil}
 
-  /// The next pieces, in order, at most 256. The member waits for an answer before it sends more.
+  /// The next pieces, in order, at most 256. The member waits for an answer before it sends more, except with
+  /// `accepts_early_offers`.
   public var offer: [Blocktree_V1_BackupPiece] {
     get {_storage._offer}
     set {_uniqueStorage()._offer = newValue}
@@ -579,7 +585,7 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupPiecesRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{3}compares_ranges\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{3}compares_ranges\0\u{3}accepts_early_offers\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -589,6 +595,7 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedBoolField(value: &self.wanted) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.comparesRanges) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.acceptsEarlyOffers) }()
       default: break
       }
     }
@@ -601,12 +608,16 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
     if self.comparesRanges != false {
       try visitor.visitSingularBoolField(value: self.comparesRanges, fieldNumber: 2)
     }
+    if self.acceptsEarlyOffers != false {
+      try visitor.visitSingularBoolField(value: self.acceptsEarlyOffers, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_BackupPiecesRequest, rhs: Blocktree_V1_BackupPiecesRequest) -> Bool {
     if lhs.wanted != rhs.wanted {return false}
     if lhs.comparesRanges != rhs.comparesRanges {return false}
+    if lhs.acceptsEarlyOffers != rhs.acceptsEarlyOffers {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

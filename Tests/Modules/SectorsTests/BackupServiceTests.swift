@@ -294,6 +294,18 @@ struct BackupServiceTests {
     }
   }
 
+  @Test("With early offers, only the first offer costs a round trip")
+  func earlyOffers() async throws {
+    try await withService { service in
+      let sectors = Dictionary(uniqueKeysWithValues: (UInt64(0)..<200).map { ($0, sector(UInt8($0))) })
+      for _ in 0...(9 << 20) / (200 * sector(0).count) { _ = try await service.test.makeFile(sectors: sectors) }
+      let plain = try await service.pieces(as: service.test.domain.ann, known: [:], knownRanges: [])
+      let early = try await service.pieces(as: service.test.domain.ann, known: [:], knownRanges: [], early: true)
+      #expect(plain.awaitedOfferCount > 1 && early.awaitedOfferCount == 1)
+      #expect(early.offered == plain.offered && early.sentByteCount == plain.sentByteCount)
+    }
+  }
+
   @Test("The service refuses answers that do not match its offer, and ends when nothing more is requested")
   func wrongAnswers() async throws {
     try await withService { service in
@@ -394,20 +406,24 @@ private struct PiecedBackup: Sendable {
   /// All pieces, including those that the client already had.
   var pieces: [Digest32: [UInt8]]
   var sentByteCount = 0
+  /// Offers during whose round trip no data was under way.
+  var awaitedOfferCount = 0
   var ranges: Set<Data> = []
   var lackingPieceCount: Int = 0
   var trailer = Blocktree_V1_BackupTrailer()
 }
 
 extension TestService {
-  fileprivate func pieces(as principal: TestPrincipal, known: [Digest32: [UInt8]], knownRanges: Set<Data>? = nil)
+  fileprivate func pieces(
+    as principal: TestPrincipal, known: [Digest32: [UInt8]], knownRanges: Set<Data>? = nil, early: Bool = false
+  )
     async throws -> PiecedBackup
   {
     try await self.call(as: principal) { connection in
       let client = Blocktree_V1_BackupService.Client(wrapping: connection.connection.client)
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await client.backupPieces { requests in
-        try await requests.write(.with { $0.comparesRanges = knownRanges != nil })
+        try await requests.write(.with { ($0.comparesRanges, $0.acceptsEarlyOffers) = (knownRanges != nil, early) })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }
@@ -424,8 +440,9 @@ extension TestService {
           let digests = try message.offer.map { try #require(Digest32(bytes: $0.sha256)) }
           backup.offered += digests
           if !message.offer.isEmpty {
-            #expect(wanted.isEmpty)
-            wanted = zip(message.offer, digests).filter { backup.pieces[$0.1] == nil }.map(\.0)[...]
+            #expect(early || wanted.isEmpty)
+            if wanted.isEmpty { backup.awaitedOfferCount += 1 }
+            wanted += zip(message.offer, digests).filter { backup.pieces[$0.1] == nil }.map(\.0)[...]
             answer.yield(digests.map { backup.pieces[$0] == nil })
           }
           bytes += message.data

@@ -21,10 +21,10 @@ extension ClusterClient {
   private func copyPieces(to sink: BackupSink) async throws -> StoredBackup {
     let hasBegun = Flag()
     return try await self.cluster.call(timeout: nil, isReplayable: { !hasBegun.isSet }) { connection, options in
-      // This stream holds at most one answer, because the process waits for it before it offers more pieces.
+      // This stream holds at most two answers, because the process waits for them before it offers more pieces.
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await connection.backups.backupPieces(options: options) { requests in
-        try await requests.write(.with { $0.comparesRanges = true })
+        try await requests.write(.with { ($0.comparesRanges, $0.acceptsEarlyOffers) = (true, true) })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }
@@ -92,27 +92,33 @@ extension ClusterClient {
   }
 }
 
-/// Reassembles the requested pieces of the last offer.
+/// Reassembles the requested pieces of the last two offers.
 private struct PieceAssembler {
   private static let piecesPerOfferMax = 256
 
   private var wanted: ArraySlice<BackupPiece> = []
+  /// The requested pieces of an offer that came before all of `wanted`.
+  private var wantedNext: ArraySlice<BackupPiece> = []
   private var partialPiece: [UInt8] = []
   private var completePieces: [(BackupPiece, [UInt8])] = []
 
   var isEmpty: Bool { self.wanted.isEmpty }
 
   func parseOffer(_ offer: [Blocktree_V1_BackupPiece]) throws -> [BackupPiece] {
-    guard self.isEmpty, offer.count <= Self.piecesPerOfferMax else { throw BlocktreeError.malformedAnswer("offer") }
+    guard self.wantedNext.isEmpty, offer.count <= Self.piecesPerOfferMax else {
+      throw BlocktreeError.malformedAnswer("offer")
+    }
     return try offer.map { piece in
       guard let piece = BackupPiece(piece) else { throw BlocktreeError.malformedAnswer("offer") }
       return piece
     }
   }
 
-  mutating func want(_ pieces: [BackupPiece]) { self.wanted = pieces[...] }
+  mutating func want(_ pieces: [BackupPiece]) {
+    if self.isEmpty { self.wanted = pieces[...] } else { self.wantedNext = pieces[...] }
+  }
 
-  /// Returns all requested pieces once they are complete.
+  /// Returns the requested pieces of an offer once they are complete.
   mutating func receiveUntilAllComplete(_ data: Data) throws -> [(BackupPiece, [UInt8])]? {
     guard let piece = self.wanted.first, !data.isEmpty, self.partialPiece.count + data.count <= piece.byteCount else {
       throw BlocktreeError.malformedAnswer("data")
@@ -123,6 +129,7 @@ private struct PieceAssembler {
     self.completePieces.append((piece, self.partialPiece))
     (self.partialPiece, self.wanted) = ([], self.wanted.dropFirst())
     guard self.isEmpty else { return nil }
+    swap(&self.wanted, &self.wantedNext)
     defer { self.completePieces = [] }
     return self.completePieces
   }

@@ -23,6 +23,7 @@ extension BackupServiceHandler {
       guard let first = try await exchange.requests.next(isolation: #isolation), first.wanted.isEmpty else {
         throw SectorError.invalid(field: "wanted")
       }
+      exchange.offersEarly = first.acceptsEarlyOffers
       do {
         guard first.comparesRanges else { return try await self.sendPieces(by: &exchange, mayBeStale: mayBeStale) }
         try await self.withSnapshot(mayBeStale: mayBeStale) { snapshot, header in
@@ -48,8 +49,7 @@ extension BackupServiceHandler {
   }
 }
 
-/// Offers pieces to a client and sends those that it wants. Buffers up to about ``offerByteCountThreshold`` bytes of
-/// pieces.
+/// Offers pieces to a client and sends those that it wants. Buffers the pieces of up to two offers.
 struct BackupPieceSender {
   /// The client has ended its side of the stream, because it wants no more pieces.
   struct ClientFinished: Error {}
@@ -63,6 +63,10 @@ struct BackupPieceSender {
   let response: RPCWriter<Blocktree_V1_BackupPiecesResponse>
   let watch: StalledClientDetector
   let handler: BackupServiceHandler
+  /// Whether an offer may be sent before the previous one is answered.
+  var offersEarly: Bool = false
+  /// The pieces of the unanswered offer.
+  private var offeredPieces: [[UInt8]] = []
   private var bufferedPieces: [(bytes: [UInt8], lacksData: Bool)] = []
   private var bufferedByteCount = 0
 
@@ -76,9 +80,13 @@ struct BackupPieceSender {
     self.handler = handler
   }
 
-  /// Sends an offer or ranges, and returns the client's answer.
+  /// Sends ranges, and returns the client's answer. No offer may be unanswered.
   mutating func askWhichAreWanted(_ question: Blocktree_V1_BackupPiecesResponse, count: Int) async throws -> [Bool] {
     try await self.response.write(question)
+    return try await self.nextAnswer(count: count)
+  }
+
+  private mutating func nextAnswer(count: Int) async throws -> [Bool] {
     guard let answer = try await self.requests.next(isolation: #isolation) else { throw ClientFinished() }
     guard answer.wanted.count == count else { throw SectorError.invalid(field: "wanted") }
     self.watch.noteActivity()
@@ -89,12 +97,19 @@ struct BackupPieceSender {
     self.bufferedPieces.append((piece, lacksData))
     self.bufferedByteCount += piece.count
     if self.bufferedByteCount >= Self.offerByteCountThreshold || self.bufferedPieces.count >= Self.offerPieceCountMax {
-      try await self.flush()
+      try await self.offerBufferedPieces()
+      if !self.offersEarly { try await self.sendWantedPieces() }
     }
   }
 
   /// Offers the buffered pieces, and sends those that the client wants.
   mutating func flush() async throws {
+    try await self.offerBufferedPieces()
+    try await self.sendWantedPieces()
+  }
+
+  /// Sends an offer, and then completes the previous one.
+  private mutating func offerBufferedPieces() async throws {
     if self.bufferedPieces.isEmpty { return }
     let digests = try await self.handler.digests(of: self.bufferedPieces.map(\.bytes))
     let offer = zip(self.bufferedPieces, digests).map { piece, digest in
@@ -104,9 +119,17 @@ struct BackupPieceSender {
         $0.lacksData = piece.lacksData
       }
     }
-    let wanted = try await self.askWhichAreWanted(.with { $0.offer = offer }, count: offer.count)
-    for (piece, isWanted) in zip(self.bufferedPieces, wanted) where isWanted {
-      var rest = piece.bytes[...]
+    try await self.response.write(.with { $0.offer = offer })
+    try await self.sendWantedPieces()
+    self.offeredPieces = self.bufferedPieces.map(\.bytes)
+    (self.bufferedPieces, self.bufferedByteCount) = ([], 0)
+  }
+
+  private mutating func sendWantedPieces() async throws {
+    let pieces: [[UInt8]] = exchange(&self.offeredPieces, with: [])
+    if pieces.isEmpty { return }
+    for (piece, isWanted) in zip(pieces, try await self.nextAnswer(count: pieces.count)) where isWanted {
+      var rest = piece[...]
       while !rest.isEmpty {
         let part = rest.prefix(SnapshotLimits.requestByteCount)
         rest = rest.dropFirst(part.count)
@@ -114,6 +137,5 @@ struct BackupPieceSender {
         self.watch.noteActivity()
       }
     }
-    (self.bufferedPieces, self.bufferedByteCount) = ([], 0)
   }
 }
