@@ -11,8 +11,8 @@ package enum MountLimits {
   package static let preloadedFileSizeMax = 128 << 10
   /// Bytes to read ahead at first, for a program that has read little sequentially.
   package static let initialReadAheadByteCount = 256 << 10
-  /// Maximum number of bytes to read ahead of a program.
-  package static let readAheadByteCountMax = 4 << 20
+  /// The number of full transfers to read ahead of a program: the least for a near process or a slow link.
+  static let readAheadTransferCounts: ClosedRange<Int> = 4...16
   /// Maximum time for which written bytes are buffered.
   package static let writeBufferingTime = Duration.seconds(1)
   /// If a limit on space leaves less than this, the content of a file is kept for a while when a program empties it.

@@ -62,11 +62,24 @@ struct ReadAheadTests {
     }
   }
 
+  /// Advances whenever it is read.
+  private final class SteppingClock: Clock {
+    let minimumResolution: Duration
+    private let time = Mutex(ContinuousClock.now)
+
+    init(step: Duration) { self.minimumResolution = step }
+
+    var now: ContinuousClock.Instant { self.time.withLock { exchange(&$0, with: $0 + self.minimumResolution) } }
+
+    func sleep(until deadline: ContinuousClock.Instant, tolerance: Duration?) async throws {}
+  }
+
   private func run(
-    _ source: Source, held: MemoryUsage = MemoryUsage(max: .max), _ body: (ReadAhead) async throws -> Void
+    _ source: Source, held: MemoryUsage = MemoryUsage(max: .max), readTime: Duration = .zero,
+    _ body: (ReadAhead) async throws -> Void
   ) async throws {
     let backgroundWork = BackgroundWork()
-    let reader = ReadAhead(backgroundWork, held) {
+    let reader = ReadAhead(backgroundWork, held, clock: SteppingClock(step: readTime)) {
       ReadAhead.KnownState(source.content.info)
     } read: { offset, count, version in
       await Task.yield()
@@ -116,6 +129,21 @@ struct ReadAheadTests {
     if step == 1_048_576 { #expect(reads.allSatisfy { $0.lowerBound.isMultiple(of: step) }) }
   }
 
+  @Test("After a seek, more is read ahead only on a long and fast link", arguments: [0, 100, 2_000])
+  func distance(milliseconds: Int) async throws {
+    let held = MemoryUsage(max: 64 << 20)
+    try await self.run(Source(byteCount: 5_000_000), held: held, readTime: .milliseconds(milliseconds)) { reader in
+      // Each pass needs one part that is read ahead: the end of the file.
+      for _ in 0..<100 {
+        for offset in UInt64(4_999_997)..<5_000_000 { _ = try await reader.read(at: offset, count: 1) }
+        for _ in 0..<2 { await reader.dropIdlePieces() }
+      }
+      for offset in UInt64(0)..<2 { _ = try await reader.read(at: offset, count: 1) }
+      let aheadByteCount: Int = (64 << 20) - held.remainingByteCount
+      #expect(aheadByteCount == (milliseconds == 100 ? 1 << 20 : 256 << 10))
+    }
+  }
+
   @Test("Random reads request only the wanted data")
   func jumps() async throws {
     let source = Source(byteCount: 4_000_000)
@@ -140,7 +168,7 @@ struct ReadAheadTests {
         #expect(bytes == Array(source.content.bytes[offset..<offset + 100_000]))
       }
     }
-    #expect(source.askedByteCount < 3 * 4_000_000 + MountLimits.readAheadByteCountMax)
+    #expect(source.askedByteCount < 3 * 4_000_000 + (4 << 20))
   }
 
   @Test("Nothing is read ahead without memory or after closing")

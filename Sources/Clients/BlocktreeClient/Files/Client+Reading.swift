@@ -8,8 +8,7 @@ private import Synchronization
 internal import Transport
 
 /// A file, or a range of it, that is being downloaded: its bytes in order, all of one version, in parts of at most 128
-/// KiB. It can be iterated once. However slow the reader is, at most one window of the connection is buffered, or 4 MiB
-/// after the connection has broken.
+/// KiB. It can be iterated once. However slow the reader is, about 16 MiB are buffered at most.
 public struct FileReader: AsyncSequence, AsyncIteratorProtocol {
   public typealias Element = [UInt8]
 
@@ -48,9 +47,10 @@ struct FileReadStream {
   private var messagesUnlessBroken: RPCAsyncSequence<Blocktree_V1_ReadResponse, any Error>.AsyncIterator?
   /// Offset of the next byte to receive.
   private var receiveOffset: UInt64
+  /// The rest of the file after the stream has broken.
+  private var resumed: RangePipeline<[Data]>?
 
-  /// Bytes per request after the stream has broken.
-  private static let resumedRangeByteCount: UInt64 = 4 << 20
+  private static let resumedDepths: ClosedRange<Int> = 4...16
 
   /// Waits for the first message, which describes the file.
   init(
@@ -92,21 +92,23 @@ struct FileReadStream {
       guard failure.isTransient else { throw failure }
       if self.connection.wasUnresponsive { throw self.cluster.timeoutErrorWithAddress }
       self.messagesUnlessBroken = nil
+      self.resumed = RangePipeline(min(self.receiveOffset, self.end)..<self.end, depths: Self.resumedDepths)
     }
     return try await self.fetchNextRange()
   }
 
   private mutating func fetchNextRange() async throws -> Data? {
-    let (rest, overflows) = self.end.subtractingReportingOverflow(self.receiveOffset)
-    guard !overflows, rest > 0 else { return nil }
-    var request = self.request
-    request.offset = self.receiveOffset
-    request.length = min(rest, Self.resumedRangeByteCount)
-    let (pieces, byteCount) = try await self.fetch(request)
-    // The version is the same, so the range cannot be empty.
-    guard byteCount > 0, byteCount <= request.length else { throw BlocktreeError.malformedAnswer("data") }
-    self.pieces = pieces[...]
-    self.receiveOffset += byteCount
+    let (request, info, client): (Blocktree_V1_ReadRequest, Blocktree_V1_FileInfo, Client) = (
+      self.request, self.info, self.client
+    )
+    let pieces: [Data]? = try await self.resumed?.next { range in
+      {
+        var request: Blocktree_V1_ReadRequest = request
+        (request.offset, request.length) = (range.lowerBound, UInt64(range.count))
+        return try await Self.fetch(request, of: info, client)
+      }
+    }
+    self.pieces = (pieces ?? [])[...]
     return self.pieces.popFirst()
   }
 
@@ -115,10 +117,11 @@ struct FileReadStream {
     return self.request.length == 0 || overflows ? self.info.size : min(end, self.info.size)
   }
 
-  private func fetch(_ request: Blocktree_V1_ReadRequest) async throws -> (pieces: [Data], byteCount: UInt64) {
-    let (core, info) = (self.client.core, self.info)
-    let timeout: Duration? = self.client.timeout
-    return try await core.performRouted(request.path, timeout: nil, isMutation: false) { attempt in
+  private static func fetch(
+    _ request: Blocktree_V1_ReadRequest, of info: Blocktree_V1_FileInfo, _ client: Client
+  ) async throws -> [Data] {
+    let timeout: Duration? = client.timeout
+    return try await client.core.performRouted(request.path, timeout: nil, isMutation: false) { attempt in
       var request = request
       request.path = attempt.path
       let message = request
@@ -136,7 +139,7 @@ struct FileReadStream {
   private static func fetch(
     _ request: Blocktree_V1_ReadRequest, of info: Blocktree_V1_FileInfo, _ connection: NodeConnection,
     _ options: CallOptions
-  ) async throws -> (pieces: [Data], byteCount: UInt64) {
+  ) async throws -> [Data] {
     try await connection.filesystem.read(request, options: options) { response in
       var (pieces, byteCount): ([Data], UInt64) = ([], 0)
       for try await message in response.messages {
@@ -147,7 +150,9 @@ struct FileReadStream {
         guard byteCount <= request.length else { throw BlocktreeError.malformedAnswer("data") }
         if !message.data.isEmpty { pieces.append(message.data) }
       }
-      return (pieces, byteCount)
+      // The version is the same, so the range cannot be shorter.
+      guard byteCount == request.length else { throw BlocktreeError.malformedAnswer("data") }
+      return pieces
     }
   }
 }

@@ -7,16 +7,20 @@ final class CallGate: Sendable {
   private typealias Waiter = CheckedContinuation<Bool, Never>
 
   private struct State {
-    var freeCount: Int
+    var depth: PipelineDepth
+    var runningCount: Int = 0
     var waiters: [(number: UInt64, waiter: Waiter)] = []
     var lastNumber: UInt64 = 0
   }
 
   private let state: Mutex<State>
 
-  init(countMax: Int) { self.state = Mutex(State(freeCount: countMax)) }
+  /// - Parameter counts: the range within which the limit follows the link.
+  init(counts: ClosedRange<Int>) { self.state = Mutex(State(depth: PipelineDepth(counts))) }
 
-  /// Waits until another call may run. Call ``leave()`` afterwards.
+  convenience init(countMax: Int) { self.init(counts: countMax...countMax) }
+
+  /// Waits until another call may run. Call ``leave(after:)`` afterwards.
   ///
   /// - Throws: `CancellationError`.
   func enter() async throws {
@@ -28,8 +32,8 @@ final class CallGate: Sendable {
       await withCheckedContinuation { (waiter: Waiter) in
         let answer = self.state.withLock { state -> Bool? in
           if Task.isCancelled { return false }
-          guard state.freeCount == 0 else {
-            state.freeCount -= 1
+          guard state.runningCount >= state.depth.count else {
+            state.runningCount += 1
             return true
           }
           state.waiters.append((number, waiter))
@@ -46,12 +50,16 @@ final class CallGate: Sendable {
     if !hasPassed { throw CancellationError() }
   }
 
-  func leave() {
-    let next = self.state.withLock { state -> Waiter? in
-      if !state.waiters.isEmpty { return state.waiters.removeFirst().waiter }
-      state.freeCount += 1
-      return nil
+  /// - Parameter time: how long the call took, if it succeeded.
+  func leave(after time: Duration? = nil) {
+    let admitted: [Waiter] = self.state.withLock { state in
+      if let time { state.depth.recordRead(taking: time, wasAwaited: !state.waiters.isEmpty) }
+      state.runningCount -= 1
+      let admitted: [Waiter] = state.waiters.prefix(max(state.depth.count - state.runningCount, 0)).map(\.waiter)
+      state.waiters.removeFirst(admitted.count)
+      state.runningCount += admitted.count
+      return admitted
     }
-    next?.resume(returning: true)
+    for waiter in admitted { waiter.resume(returning: true) }
   }
 }

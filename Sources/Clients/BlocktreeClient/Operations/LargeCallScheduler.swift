@@ -15,15 +15,17 @@ final class LargeCallScheduler: Sendable {
 
   private struct ConnectionState {
     let connection: NodeConnection
-    let sending = CallGate(countMax: LargeCallScheduler.callsPerDirectionMax)
-    let receiving = CallGate(countMax: LargeCallScheduler.callsPerDirectionMax)
+    let sending: CallGate = CallGate(countMax: LargeCallScheduler.writeCountMax)
+    let receiving: CallGate = CallGate(counts: LargeCallScheduler.readCounts)
     /// Whether a separate connection was requested. Reset when that connection closes, if it was open for a while. Not
     /// reset after a failed attempt, so that not every large call repeats it.
     var hasRequestedCompanion = false
   }
 
-  /// Calls at a time in each direction: enough to keep a fast connection busy.
-  private static let callsPerDirectionMax = 5
+  /// Writes at a time: enough to keep a fast connection busy.
+  private static let writeCountMax: Int = 5
+  /// Reads at a time. They are smaller than writes, so a long link needs more.
+  private static let readCounts: ClosedRange<Int> = 5...16
   /// A separate connection that closes sooner is not replaced.
   private static let replacedCompanionLifetimeMin = Duration.seconds(10)
 
@@ -60,13 +62,17 @@ final class LargeCallScheduler: Sendable {
       (usesCompanion ? connection.largeTransferConnection : nil) ?? connection
     }
     try await self.waitForTurn(gate, of: currentConnection())
-    defer { gate.leave() }
+    let start: ContinuousClock.Instant = .now
+    var time: Duration?
+    defer { gate.leave(after: time) }
     let used = currentConnection()
     let wait = AwaitedTransferProgress.beginWaitingIfMeasured(used)
     defer { wait?.end() }
-    return try await used.withStallTimeout(options) { options in
+    let answer: Answer = try await used.withStallTimeout(options) { options in
       try await used.onEventLoop { try await call(used, options) }
     }
+    time = .now - start
+    return answer
   }
 
   /// Waits for a turn. A mount can queue much data, so everything sent before this call counts as progress.

@@ -14,6 +14,8 @@ public struct SealedFile: Sendable {
   let path: TreePath
   let content: SealedContent
 
+  private static let readDepths: ClosedRange<Int> = 1...16
+
   /// Reads the bytes of the file, or of a range of it, in order.
   ///
   /// - Parameters:
@@ -23,12 +25,12 @@ public struct SealedFile: Sendable {
     let size = self.info.size
     let start = min(offset, size)
     let end = count.map { start + min($0, size - start) } ?? size
-    return SealedFileReader(content: self.content, path: self.path, rest: start..<end)
+    return SealedFileReader(content: self.content, path: self.path, rest: start..<end, depths: Self.readDepths)
   }
 }
 
-/// The bytes of an encrypted file, in parts of at most 1 MiB. Buffers at most one part. If a process fails, another one
-/// that stores the file continues.
+/// The bytes of an encrypted file, in parts of at most 1 MiB. Buffers up to 16 parts from a distant process. If a
+/// process fails, another one that stores the file continues.
 ///
 /// Throws ``BlocktreeError``: with the reason ``BlocktreeError/Reason/dataLoss`` if a sector differs from the signed
 /// one, and with ``BlocktreeError/Reason/conflict`` if the file was changed or removed during the read.
@@ -37,23 +39,20 @@ public struct SealedFileReader: AsyncSequence, AsyncIteratorProtocol {
 
   var content: SealedContent
   let path: TreePath
-  var rest: Range<UInt64>
+  private var parts: RangePipeline<[UInt8]>
+
+  init(content: SealedContent, path: TreePath, rest: Range<UInt64>, depths: ClosedRange<Int> = 1...1) {
+    (self.content, self.path, self.parts) = (content, path, RangePipeline(rest, depths: depths))
+  }
 
   public func makeAsyncIterator() -> SealedFileReader { self }
 
   public mutating func next() async throws -> [UInt8]? {
-    guard !self.rest.isEmpty else { return nil }
-    // Let parts end at the end of a sector.
-    let step = SealedContent.rangeByteCountMax
-    let end = Swift.min(self.rest.upperBound, (self.rest.lowerBound / step + 1) * step)
-    let part: [UInt8]
     do {
-      part = try await self.content.read(self.rest.lowerBound..<end)
+      return try await self.parts.next { try await self.content.prepareRead($0) }
     } catch let error as BlocktreeError where error.reason == .versionGone || error.reason == .notFound {
       throw BlocktreeError.changedDuringRead("\(self.path)")
     }
-    self.rest = end..<self.rest.upperBound
-    return part
   }
 }
 

@@ -53,7 +53,7 @@ struct SealedContent: Sendable {
     }
     if !content.inlineContent.isEmpty { return try self.readInline(range) }
     let size = UInt64(content.sectorSize)
-    let indexes = range.lowerBound / size..<(range.upperBound - 1) / size + 1
+    let indexes: Range<UInt64> = self.sectors(of: range)
     try await self.loadTree(for: indexes)
     var leaves: [Leaf] = []
     leaves.reserveCapacity(indexes.count)
@@ -87,6 +87,22 @@ struct SealedContent: Sendable {
       }
     }
     return plain
+  }
+
+  /// Loads the tree nodes for a range, and returns a ``read(_:)`` that can run beside others.
+  mutating func prepareRead(_ range: Range<UInt64>) async throws -> @Sendable () async throws -> [UInt8] {
+    if self.record.content.part.inlineContent.isEmpty, !range.isEmpty {
+      try await self.loadTree(for: self.sectors(of: range))
+    }
+    return { [self] in
+      var content: SealedContent = self
+      return try await content.read(range)
+    }
+  }
+
+  private func sectors(of range: Range<UInt64>) -> Range<UInt64> {
+    let size: UInt64 = UInt64(self.record.content.part.sectorSize)
+    return range.lowerBound / size..<(range.upperBound - 1) / size + 1
   }
 
   /// Finds out whether an offset is in data or in a hole, and where that ends.

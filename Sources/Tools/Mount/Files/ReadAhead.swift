@@ -31,6 +31,7 @@ actor ReadAhead {
 
   private let backgroundWork: BackgroundWork
   private let bufferedByteCount: MemoryUsage
+  private let clock: any Clock<Duration>
   private let knownState: @Sendable () -> KnownState?
   private let willReturnBytes: @Sendable (_ info: FileInfo, _ range: Range<UInt64>) -> Void
   private let readFromDomain: Read
@@ -44,6 +45,9 @@ actor ReadAhead {
   private var lastRead: (end: UInt64, runByteCount: UInt64) = (0, 0)
   private var waiters: [CheckedContinuation<Void, Never>] = []
   private var isClosed = false
+  private var depth: PipelineDepth = PipelineDepth(MountLimits.readAheadTransferCounts)
+  /// The last part that was requested when the program last had to wait.
+  private var lastAwaitedPieceNumber: Int = 0
 
   /// - Parameters:
   ///   - content: the whole file, if it has already been read.
@@ -53,11 +57,13 @@ actor ReadAhead {
   ///     the oldest acceptable version; nil for the newest.
   init(
     _ backgroundWork: BackgroundWork, _ held: MemoryUsage, holding content: FileBytes? = nil,
+    clock: any Clock<Duration> = ContinuousClock(),
     known: @escaping @Sendable () -> KnownState?,
     told: @escaping @Sendable (_ info: FileInfo, _ range: Range<UInt64>) -> Void = { _, _ in }, read: @escaping Read
   ) {
     self.backgroundWork = backgroundWork
     self.bufferedByteCount = held
+    self.clock = clock
     self.knownState = known
     self.willReturnBytes = told
     self.readFromDomain = read
@@ -94,6 +100,7 @@ actor ReadAhead {
       guard let content = piece.content else {
         let wait = AwaitedTransferProgress.beginWaitingIfMeasured(self.transferProgress)
         defer { wait?.end() }
+        self.lastAwaitedPieceNumber = self.lastPieceNumber
         await withCheckedContinuation { self.waiters.append($0) }
         continue
       }
@@ -113,6 +120,7 @@ actor ReadAhead {
     // Stop where the next part begins.
     let wanted = Int(
       min(UInt64(min(count, MountLimits.transferByteCountMax)), self.nextPieceStart(after: offset) - offset))
+    self.lastAwaitedPieceNumber = self.lastPieceNumber
     let content = try await self.readFromDomain(offset, wanted, self.knownState()?.version)
     self.willReturnBytes(content.info, offset..<offset + UInt64(content.bytes.count))
     return (content.bytes, content.bytes.count < wanted)
@@ -126,7 +134,7 @@ actor ReadAhead {
   // MARK: Reading ahead
 
   /// Reads ahead as much as was read sequentially before, so that it is never much more than the program wants. Uses
-  /// large requests, because each one takes a round trip.
+  /// large requests, because each one takes a round trip. On a long and fast link, reads up to four times as much.
   private func readAheadIfSequential(_ requestedOffset: UInt64, _ requestedCount: Int) {
     let (end, overflows) = requestedOffset.addingReportingOverflow(UInt64(requestedCount))
     guard !overflows else { return }
@@ -147,8 +155,9 @@ actor ReadAhead {
       return
     }
     let aheadByteCount = min(
-      max(self.lastRead.runByteCount, UInt64(MountLimits.initialReadAheadByteCount)),
-      UInt64(MountLimits.readAheadByteCountMax))
+      max(self.lastRead.runByteCount, UInt64(MountLimits.initialReadAheadByteCount))
+        * UInt64(min(1 + self.depth.growth, 4)),
+      UInt64(self.depth.count) * pieceByteCountMax)
     let aheadEnd = min(end + min(aheadByteCount, .max - end), known.byteCount)
     // Leave a small rest, and request it together with the next bytes.
     let worthwhileByteCount = min(pieceByteCountMax, aheadByteCount / 2)
@@ -174,10 +183,14 @@ actor ReadAhead {
 
   private func fetchPiece(_ number: Int, _ range: Range<UInt64>) async {
     // If this fails, the program's own read reports the error.
-    let content =
-      self.isClosed ? nil : try? await self.readFromDomain(range.lowerBound, range.count, self.knownState()?.version)
+    var content: FileBytes?
+    let time: Duration = await self.clock.measure {
+      guard !self.isClosed else { return }
+      content = try? await self.readFromDomain(range.lowerBound, range.count, self.knownState()?.version)
+    }
     if let content, self.pieces[number] != nil {
       self.pieces[number]?.content = content
+      self.depth.recordRead(taking: time, wasAwaited: number <= self.lastAwaitedPieceNumber)
     } else {
       self.dropPiece(number)
     }
