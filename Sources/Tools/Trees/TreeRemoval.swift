@@ -36,6 +36,9 @@ package struct TreeRemoval: Sendable {
   package static let keptDirectoryText: String =
     "the directory stays in the trash, as it has removed files that you may not delete"
 
+  /// Each directory has one commit at a time. Others use the time in which it waits for disks and links.
+  private static let directoriesAtOnceMax: Int = 3
+
   private let client: Client
   /// Whether to delete the contents of trashes, too.
   private let isPermanent: Bool
@@ -74,7 +77,8 @@ package struct TreeRemoval: Sendable {
         throw CommandFailure("\(path): this is a directory; use -r to remove it with all that is in it")
       }
       try await self.requireNoClusters(atOrBelow: path)
-      return try await self.removeDirectory(path, keepsParts: error.metadata["trash"] != nil)
+      return try await self.removeDirectory(
+        path, keepsParts: error.metadata["trash"] != nil, width: Self.directoriesAtOnceMax)
     }
   }
 
@@ -117,16 +121,21 @@ package struct TreeRemoval: Sendable {
     return entries
   }
 
-  /// - Parameter keepsParts: whether the trash accepts the parts of the directory, though not the whole.
-  private func removeDirectory(_ path: RemotePath, keepsParts: Bool) async throws -> Outcome {
+  /// - Parameters:
+  ///   - keepsParts: whether the trash accepts the parts of the directory, though not the whole.
+  ///   - width: how many directories below this one may be emptied at the same time.
+  private func removeDirectory(_ path: RemotePath, keepsParts: Bool, width: Int) async throws -> Outcome {
     // Complete the listing of a directory before removing its entries.
     var entries: [DirectoryEntry] = []
     guard try await self.attempt(path, { entries = try await self.entries(path) }) else { return .incomplete }
     let isIncomplete = LatchingFlag()
-    for entry in entries where entry.type == .directory {
+    let directories: [DirectoryEntry] = entries.filter { $0.type == .directory }
+    try await Parallel.forEach(directories, limit: width) { entry in
       let directory = path.appending(entry.name)
-      if keepsParts, try await self.moveWholeToTrash(directory) { continue }
-      if case .incomplete = try await self.removeDirectory(directory, keepsParts: keepsParts) { isIncomplete.set() }
+      if keepsParts, try await self.moveWholeToTrash(directory) { return }
+      let outcome: Outcome = try await self.removeDirectory(
+        directory, keepsParts: keepsParts, width: max(1, width / directories.count))
+      if case .incomplete = outcome { isIncomplete.set() }
     }
     try await Parallel.forEach(entries.filter { $0.type != .directory }, limit: self.taskCountMax) { file in
       let step = Step(

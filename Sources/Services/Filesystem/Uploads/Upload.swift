@@ -315,26 +315,30 @@ package struct Upload: Sendable {
     let caller = self.request.caller
     // A long upload must resolve the path again: a directory on the way may have a new key.
     var isLookedUp = self.stored == nil && filesystem.now() - self.startTime <= Self.pathLookupLifetime
-    return try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
-      do throws(FilesystemError) {
-        if !isLookedUp {
-          let (parent, name, place) = try await filesystem.resolveParentAndName(
-            self.path, for: caller, follow: !self.takesName)
-          guard
-            try await self.uploads.requireUploadPermission(
-              to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
-              self.request)
-          else { return nil }
-          (self.parent, self.name, self.access, self.shareLocation) = (parent, name, place.access, place.shareLocation)
-          (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
-          self.displacement = await self.uploads.displacement(
-            byUploadTo: place, mustBeNew: self.mustBeNew, self.request)
+    return try await filesystem.confirmingStep { () async throws(FilesystemError) -> FileInfo in
+      try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
+        do throws(FilesystemError) {
+          if !isLookedUp {
+            let (parent, name, place) = try await filesystem.resolveParentAndName(
+              self.path, for: caller, follow: !self.takesName)
+            guard
+              try await self.uploads.requireUploadPermission(
+                to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,
+                self.request)
+            else { return nil }
+            (self.parent, self.name, self.access, self.shareLocation) = (
+              parent, name, place.access, place.shareLocation
+            )
+            (self.parentName, self.hasRequestedName) = (place.parentName, place.isNamedDirectly(by: self.path))
+            self.displacement = await self.uploads.displacement(
+              byUploadTo: place, mustBeNew: self.mustBeNew, self.request)
+          }
+          isLookedUp = false
+          return try await self.commitWithName(change)
+        } catch {
+          guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
+          return nil
         }
-        isLookedUp = false
-        return try await self.commitWithName(change)
-      } catch {
-        guard case .sector(.sessionUnknown) = error, try await self.replaceLostSession() else { throw error }
-        return nil
       }
     }
   }
