@@ -11,7 +11,9 @@ extension MountedTree {
   /// nothing.
   package func holdLeases() async {
     guard let leases = self.tree.leases else { return }
-    await leases.holder.run(for: LeasingMount(tree: self, leases: leases))
+    let mount: LeasingMount<Tree> = LeasingMount(tree: self, leases: leases)
+    async let _ = leases.start(opensSessions: !self.options.isReadOnly, renewals: mount.renewals.stream)
+    await leases.holder.run(for: mount)
   }
 
   func reference(to directory: FUSENode) -> DirectoryReference? {
@@ -100,6 +102,8 @@ extension MountedTree {
 
 /// Applies the leader's messages to the caches of the mount and of the kernel.
 private final class LeasingMount<Tree: DomainTree>: LeaseUser {
+  let renewals: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) = AsyncStream.makeStream(
+    bufferingPolicy: .bufferingNewest(1))
   private let tree: MountedTree<Tree>
   private let leases: MountLeases
   /// The last directory that was known to be at the mounted path.
@@ -109,6 +113,7 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
 
   func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID]) {
     self.leases.withCache { $0.renew(until: expiry, returned: returned, at: $1) }
+    self.renewals.continuation.yield()
     self.tree.kernelLeases?.removeExpired()
   }
 

@@ -165,6 +165,7 @@ final class ClusterCaller: Sendable {
       }
     var id = try await self.operationID(from: ids, timeout: timeout, &clusterCallState, first)
     if let holder = LeaseHolder.idForOwnChange { id?.leaseHolder = holder }
+    id?.forgottenFiles = LeaseHolder.forgottenFiles.map(\.message)
     var wasRepeated = false
     do {
       return try await attempt(id, &clusterCallState, &wasRepeated)

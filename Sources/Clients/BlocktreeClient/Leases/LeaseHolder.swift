@@ -21,10 +21,13 @@ package final class LeaseHolder: Sendable {
     var mustRestart = false
     /// The present stream's requests; nil without a stream.
     var stream: LeaseRequestQueue?
+    var user: (any LeaseUser)?
   }
 
-  /// The id for the operation that this task performs within ``withOwnChange(_:)``.
+  /// The id for the operation that this task performs within ``withOwnChange(forgetting:_:)``.
   @TaskLocal static var idForOwnChange: Data?
+  /// The files whose descriptions the holder has forgotten for that operation.
+  @TaskLocal static var forgottenFiles: [FileID] = []
 
   static let renewalInterval = Duration.seconds(1)
   /// The holder stops using its leases this much earlier than the leader expects, because clocks run at different
@@ -68,7 +71,7 @@ package final class LeaseHolder: Sendable {
   }
 
   /// Ends all leases, and continues with another id. Call this if an own change may still be applied after it has
-  /// failed, because the leader would not recall its names.
+  /// failed, because the leader would not recall its data.
   package func restart() {
     self.state.withLock { state in
       state.mustRestart = true
@@ -76,13 +79,26 @@ package final class LeaseHolder: Sendable {
     }?.end()
   }
 
-  /// Performs one change of names, for which the leader need not send this holder recalls of names or absent names.
-  package func withOwnChange<Value>(_ change: () async throws -> Value) async throws -> Value {
-    try await Self.$idForOwnChange.withValue(self.id, operation: change)
+  /// Whether the present leader omits the recalls of descriptions that an own change has forgotten.
+  package var sparesForgottenFiles: Bool { self.state.withLock { $0.stream }?.sparesForgottenFiles ?? false }
+
+  /// Performs one change, for which the leader need not send this holder recalls of names or absent names.
+  ///
+  /// - Parameter files: at most eight files whose descriptions need no recall either. The cache must have forgotten
+  ///   them, and must not accept them until this method returns.
+  package func withOwnChange<Value>(forgetting files: [FileID] = [], _ change: () async throws -> Value) async throws
+    -> Value
+  {
+    for file in files { await self.state.withLock { $0.user }?.finish(.description(file, in: [])) }
+    return try await Self.$forgottenFiles.withValue(files) {
+      try await Self.$idForOwnChange.withValue(self.id, operation: change)
+    }
   }
 
   /// Keeps the leases until the task is cancelled, and gives them back then. Call this once.
   package func run(for user: any LeaseUser) async {
+    self.state.withLock { $0.user = user }
+    defer { self.state.withLock { $0.user = nil } }
     // The stream outlives the cancellation, to tell the leader.
     let holding = Task(executorPreference: self.client.core.executor) { await self.holdWheneverWanted(for: user) }
     while (try? await Task.sleep(for: .seconds(3_600))) != nil {}

@@ -33,6 +33,7 @@ final class LeaseRequestQueue: Sendable {
     /// Whether the cache must hear of no more renewals.
     var isEnding = false
     var outcome = Outcome.closed
+    var sparesForgottenFiles: Bool = false
   }
 
   /// No more renewals are sent while this many are unanswered.
@@ -51,6 +52,7 @@ final class LeaseRequestQueue: Sendable {
   }
 
   var outcome: Outcome { self.state.withLock { $0.outcome } }
+  var sparesForgottenFiles: Bool { self.state.withLock { $0.sparesForgottenFiles } }
   var hasHadLeases: Bool { self.state.withLock { $0.hasLeases } }
 
   func renewRegularly() async {
@@ -88,7 +90,7 @@ final class LeaseRequestQueue: Sendable {
       let answered = state.unanswered.prefix { $0.number <= message.renewal }
       state.unanswered.removeFirst(answered.count)
       guard !state.isEnding, let renewal = answered.last, renewal.number == message.renewal else { return }
-      state.hasLeases = true
+      (state.hasLeases, state.sparesForgottenFiles) = (true, message.sparesForgottenFiles)
       self.user.leasesRenewed(
         until: renewal.sent + .milliseconds(message.leaseMs) - LeaseHolder.safetyMargin,
         returned: answered.flatMap(\.returned))

@@ -36,17 +36,12 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     return try await self.client.at(directory).listPage(directory.description, from: cursor, includesInfo: includesInfo)
   }
 
-  /// Changes names, and keeps the cache right; see ``MountLeases/changeNames(_:result:_:)``.
-  private func changeNames<Value>(
-    _ paths: PathAndFileID..., result: (Value) -> LeaseCache.OwnChangeResult = { _ in .unknown },
-    _ change: () async throws -> Value
-  ) async throws -> Value {
-    guard let leases else { return try await change() }
-    return try await leases.changeNames(paths, result: result, change)
-  }
+  private var changes: OwnChanges { OwnChanges(leases: self.leases) }
 
-  private func addName(_ path: PathAndFileID, _ change: () async throws -> FileInfo) async throws -> FileInfo {
-    try await self.changeNames(path, result: { .named($0) }, change)
+  private func addName(_ path: PathAndFileID, of file: FileID? = nil, _ change: () async throws -> FileInfo)
+    async throws -> FileInfo
+  {
+    try await self.changes.changeNames(path, linking: file, results: { [.named($0)] }, change: change)
   }
 
   package func makeDirectory(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
@@ -84,7 +79,7 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   }
 
   package func makeLink(_ path: PathAndFileID, to existing: PathAndFileID) async throws -> FileInfo {
-    try await self.addName(path) {
+    try await self.addName(path, of: existing.knownFile?.file) {
       try await self.client.at(existing, path).makeLink(path.description, to: existing.description)
     }
   }
@@ -94,8 +89,10 @@ package struct ClientTree: DomainTree, PreparedFileTree {
 
   package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
     do {
-      try await self.changeNames(path, newPath) {
-        _ = try await self.client.at(path, newPath)
+      _ = try await self.changes.changeNames(path, newPath) {
+        [.movedAway($0), .named($0)]
+      } change: {
+        try await self.client.at(path, newPath)
           .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
       }
     } catch let error as BlocktreeError where MountErrno(error).errorNumber == EXDEV {
@@ -105,14 +102,18 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   }
 
   package func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws {
-    try await self.changeNames(path, other) {
+    try await self.changes.changeNames(path, other) {
+      []
+    } change: {
       _ = try await self.client.at(path, other).exchange(
         path.description, with: other.description, inheriting: .groupAndAccessList)
     }
   }
 
   package func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws {
-    try await self.changeNames(path, result: { _ in .removed }) {
+    try await self.changes.changeNames(path) {
+      [.removed]
+    } change: {
       try await self.client.at(path).remove(path.description, kind)
     }
   }
@@ -133,7 +134,9 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   }
 
   package func setAttributes(_ path: PathAndFileID, _ changes: AttributeChanges) async throws -> FileInfo {
-    try await self.client.at(path).setAttributes(path.description, changes, followsLink: false)
+    try await self.changes.changeFile(at: path) {
+      try await self.client.at(path).setAttributes(path.description, changes, followsLink: false)
+    }
   }
 
   // Extended attributes have separate calls. Processes of earlier releases refuse these as unsupported.
@@ -158,31 +161,38 @@ package struct ClientTree: DomainTree, PreparedFileTree {
         path, writes: writes, creating: creation?.mode, unix: creation?.unix,
         isExclusive: creation?.isExclusive ?? false, reservesIDs: creation?.reservesIDs ?? false)
     }
-    guard let creation else { return ClientFile(try await open(), self.backgroundWork) }
-    let file = try await self.changeNames(
-      path, result: { creation.isExclusive ? .named($0.info) : .opened($0.info) }, open)
-    return ClientFile(file, self.backgroundWork)
+    guard let creation else { return ClientFile(try await open(), self.changes, self.backgroundWork) }
+    let file = try await self.changes.changeNames(
+      path, results: { [creation.isExclusive ? .named($0.info) : .opened($0.info)] },
+      created: { creation.unix == nil || $0.info.unix != nil ? $0.info : nil }, change: open)
+    return ClientFile(file, self.changes, self.backgroundWork)
   }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: ClientFile) async throws
     -> ClientFile
   {
-    ClientFile(try await self.client.open(path, writes: writes, after: former.file), self.backgroundWork)
+    ClientFile(try await self.client.open(path, writes: writes, after: former.file), self.changes, self.backgroundWork)
   }
 }
 
 /// A file that is open at a process.
 package final class ClientFile: DomainFile {
   fileprivate let file: OpenFile
+  private let changes: OwnChanges
   private let backgroundWork: BackgroundWork
 
-  fileprivate init(_ file: OpenFile, _ backgroundWork: BackgroundWork) {
+  fileprivate init(_ file: OpenFile, _ changes: OwnChanges, _ backgroundWork: BackgroundWork) {
     self.file = file
+    self.changes = changes
     self.backgroundWork = backgroundWork
   }
 
   package var infoAtOpening: FileInfo { self.file.info }
   package var isLost: Bool { self.file.isOver }
+
+  private func change(_ body: () async throws -> FileInfo) async throws -> FileInfo {
+    try await self.changes.changeOpenFile(self.file.info.id, body)
+  }
 
   package func describe() async throws -> FileInfo { try await self.file.stat() }
 
@@ -199,8 +209,12 @@ package final class ClientFile: DomainFile {
     after former: OpenFileChange?
   ) async throws -> FileInfo {
     let limit = self.file.atomicWriteByteCountMax
-    guard bytes.count > limit, former == nil, let offset else {
+    // Such writes can fail as out of order, which must not end the leases. They share one recall.
+    if former != nil {
       return try await self.file.write(bytes, at: offset, setting: attributes, as: change, after: former)
+    }
+    guard bytes.count > limit, let offset else {
+      return try await self.change { try await self.file.write(bytes, at: offset, setting: attributes, as: change) }
     }
     // A process of an earlier release needs several steps. In a retry, the first steps write the same bytes again.
     var start = 0
@@ -213,15 +227,15 @@ package final class ClientFile: DomainFile {
   }
 
   package func truncate(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
-    try await self.file.truncate(to: size, as: change)
+    try await self.change { try await self.file.truncate(to: size, as: change) }
   }
 
   package func enlarge(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
-    try await self.file.enlarge(to: size, as: change)
+    try await self.change { try await self.file.enlarge(to: size, as: change) }
   }
 
   package func setAttributes(_ changes: AttributeChanges, as change: OpenFileChange) async throws -> FileInfo {
-    try await self.file.setAttributes(changes, as: change)
+    try await self.change { try await self.file.setAttributes(changes, as: change) }
   }
 
   package func extendedAttributes() async throws -> [String: [UInt8]] { try await self.file.extendedAttributes() }

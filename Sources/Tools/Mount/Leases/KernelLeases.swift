@@ -32,7 +32,9 @@ final class KernelLeases: Sendable {
   func lendAttributes(_ info: FileInfo, of node: FUSENode, isOpen: Bool) -> Duration {
     // Note them under the lock of the cache, so that no recall comes in between.
     self.leases.withCache { cache, now in
-      guard let known = cache.description(of: info.id, at: now), known.info == info, let expiry = cache.expiry else {
+      guard let known = cache.description(of: info.id, at: now), known.info == info, let expiry = cache.expiry,
+        !cache.isChanging(info.id, at: now)
+      else {
         return .zero
       }
       let (validity, givenAt) = (expiry - now, SuspendingClock.now)

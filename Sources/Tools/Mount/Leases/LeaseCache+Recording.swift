@@ -22,12 +22,21 @@ extension LeaseCache {
     fileprivate let wasAbsent: Bool
   }
 
+  /// An unfinished change of a description through this mount. The leader sends no recall for it.
+  struct OwnFileChange: Sendable {
+    let file: FileID
+    fileprivate let ticket: Ticket
+    fileprivate let former: Description?
+  }
+
   enum OwnChangeResult: Sendable {
     /// The change has given the name to this file.
     case named(FileInfo)
     /// The name leads to this file, which may have had it before.
     case opened(FileInfo)
     case removed
+    /// A rename has taken the name from this file.
+    case movedAway(FileInfo)
     case unknown
   }
 
@@ -175,9 +184,50 @@ extension LeaseCache {
     case .named(let info), .opened(let info):
       guard info.id.generation == id.generation, !self.fences.stops(ticket, about: .names(info.id)) else { return }
       answer = .file(.init(id: info.id, type: info.type))
+    case .movedAway(let info):
+      // A rename between two names of one file leaves both.
+      guard coversAbsentNames, info.linkCount == 1, info.id.generation == id.generation,
+        !self.fences.stops(ticket, about: .names(info.id))
+      else { return }
+      answer = .absent
     case .removed: answer = .absent
     }
     self.update(id) { $0.set(change.name, to: answer) }
     self.forgetContentsIfFull()
+  }
+
+  /// Caches the description of a file that a finished change has opened, if the change has certainly created it.
+  ///
+  /// Without a recall of absent names, the leader has known the creation as this mount's. So it recalls the description
+  /// for the first change by another client.
+  mutating func recordCreation(of info: FileInfo, by change: OwnChange, at now: Instant) {
+    guard change.wasAbsent, info.linkCount == 1, let id = self.id(of: change.directory),
+      self.directories[id]?.files[change.name]?.id == info.id,
+      self.directories[id]?.absentNamesCoveredSince.map({ $0 < change.ticket }) == true,
+      !self.fences.stops(change.ticket, about: .description(info.id))
+    else { return }
+    self.ownChangeTimes[info.id] = now
+    self.store(info, under: id, at: now)
+  }
+
+  /// Forgets a description, and ignores answers about it until the change has ended.
+  mutating func beginChange(of file: FileID) -> OwnFileChange {
+    self.fences.beginChange(of: file)
+    return OwnFileChange(file: file, ticket: self.fences.takeTicket(), former: self.removeDescription(of: file))
+  }
+
+  /// Caches the result if the former description was cached, and no recall has come since. After a recall, the leader
+  /// sends no further ones for a while.
+  ///
+  /// - Parameter info: nil if the result is unknown, or if the change has concerned names.
+  mutating func end(_ change: OwnFileChange, with info: FileInfo?, at now: Instant) {
+    self.ownChangeTimes[change.file] = now
+    guard self.fences.endChange(of: change.file, begunWith: change.ticket), let info, let former = change.former,
+      !self.fences.stops(change.ticket, about: .directory(former.directory)),
+      info.id == change.file, info.version >= former.info.version, !info.isStale,
+      // An opening can have an outdated role or key.
+      info.sharePermission == former.info.sharePermission, info.unix != nil || former.info.unix == nil
+    else { return }
+    self.store(info, under: former.directory, at: now)
   }
 }

@@ -27,6 +27,7 @@ struct LeaseCache: Sendable {
   static let uselessLease = (recallCount: 16, idleTime: Duration.seconds(6))
   /// The stream ends after this time without use, once all leases are returned.
   static let streamIdleTime = Duration.seconds(10)
+  private static let pauseAfterOwnChange: Duration = .milliseconds(200)
   private static let fencePeriod = Duration.seconds(10)
   /// The most directories to return with one renewal.
   private static let returnedCountMax = 4_096
@@ -43,6 +44,8 @@ struct LeaseCache: Sendable {
   /// Directories that were returned, until the leader has answered.
   private(set) var returning: Set<FileID> = []
   private(set) var count = 0
+  /// When this mount has changed files, for the last seconds.
+  var ownChangeTimes: [FileID: Instant] = [:]
   private var lastUse: Instant?
   private var fencePeriodStart: Instant?
 
@@ -117,6 +120,11 @@ struct LeaseCache: Sendable {
   /// The directory whose lease covers the description of a file, even if that has expired.
   func directory(describing file: FileID) -> FileID? { self.descriptions[file]?.directory }
 
+  /// Whether this mount has just changed a file. The next change would have to wait for the kernel's copy.
+  func isChanging(_ file: FileID, at now: Instant) -> Bool {
+    self.ownChangeTimes[file].map { now - $0 < Self.pauseAfterOwnChange } ?? false
+  }
+
   // MARK: Storing
 
   mutating func addLease(of directory: FileID, until end: Instant? = nil, at now: Instant) {
@@ -172,9 +180,11 @@ struct LeaseCache: Sendable {
     }
   }
 
-  private mutating func removeDescription(of file: FileID) {
-    guard let former = self.descriptions.removeValue(forKey: file) else { return }
+  @discardableResult
+  mutating func removeDescription(of file: FileID) -> Description? {
+    guard let former = self.descriptions.removeValue(forKey: file) else { return nil }
     self.update(former.directory) { _ = $0.describedFiles.remove(file) }
+    return former
   }
 
   /// Frees the memory of leases that have ended by time.
@@ -206,6 +216,7 @@ struct LeaseCache: Sendable {
   mutating func renew(until expiry: Instant, returned: [FileID], at now: Instant) {
     if self.expiry == nil { self.fences.setForEverything() }
     self.expiry = expiry
+    self.ownChangeTimes = self.ownChangeTimes.filter { self.isChanging($0.key, at: now) }
     for id in returned {
       self.returning.remove(id)
       self.fences.set(.directory(id))

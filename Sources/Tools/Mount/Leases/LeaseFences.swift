@@ -32,6 +32,8 @@ struct LeaseFences: Sendable {
   private var former = Period()
   /// The number of unfinished own changes of each name.
   private var changingNames: [DirectoryReference: [PathComponent: Int]] = [:]
+  /// The number of unfinished own changes of each description.
+  private var changingFiles: [FileID: Int] = [:]
 
   mutating func takeTicket() -> Ticket {
     self.lastTicket += 1
@@ -56,10 +58,21 @@ struct LeaseFences: Sendable {
   }
 
   func stops(_ ticket: Ticket, about subject: Subject) -> Bool {
-    ticket <= self.floor || ticket <= self.present.fences[subject] ?? self.former.fences[subject] ?? 0
+    if case .description(let file) = subject, self.changingFiles[file] != nil { return true }
+    return ticket <= self.floor || ticket <= self.present.fences[subject] ?? self.former.fences[subject] ?? 0
   }
 
   // MARK: Own changes
+
+  mutating func beginChange(of file: FileID) { self.changingFiles[file, default: 0] += 1 }
+
+  /// Returns whether neither a recall nor another change of the description has overlapped with this one.
+  mutating func endChange(of file: FileID, begunWith ticket: Ticket) -> Bool {
+    let count: Int = (self.changingFiles[file] ?? 1) - 1
+    self.changingFiles[file] = count > 0 ? count : nil
+    defer { self.set(.description(file)) }
+    return !self.stops(ticket, about: .description(file))
+  }
 
   mutating func beginChange(of name: PathComponent, in directory: DirectoryReference) {
     self.changingNames[directory, default: [:]][name, default: 0] += 1

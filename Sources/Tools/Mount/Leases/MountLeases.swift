@@ -36,10 +36,26 @@ package final class MountLeases: Sendable {
   }
 
   /// The directory and the name that a reference means; nil if it means a file by its id, or the mounted directory.
-  private func place(of path: PathAndFileID) -> (directory: DirectoryReference, name: PathComponent)? {
+  func place(of path: PathAndFileID) -> (directory: DirectoryReference, name: PathComponent)? {
     if let known = path.knownFile { return known.name.map { (.id(known.file), $0) } }
     guard path.path.parent == self.root, let name = path.path.last else { return nil }
     return (.root, name)
+  }
+
+  // MARK: Starting
+
+  /// Asks for the stream, and does the work for which the first programs would otherwise wait.
+  ///
+  /// - Parameter renewals: has an element when the leader has renewed the leases.
+  func start(opensSessions: Bool, renewals: AsyncStream<Void>) async {
+    _ = self.takeTicket()
+    async let sessions: Void = opensSessions ? self.client.openSessions(for: self.root) : ()
+    if await renewals.first(where: { true }) != nil {
+      // After a failure, programs ask for themselves.
+      _ = try? await self.leasedPage(of: PathAndFileID(self.root), after: nil, includesInfo: true, waits: true)
+      _ = try? await self.describe(PathAndFileID(self.root))
+    }
+    await sessions
   }
 
   // MARK: Reading
@@ -120,40 +136,5 @@ package final class MountLeases: Sendable {
           .flatMap { $0.isCovered ? $0.page : nil }
       }
     }
-  }
-
-  // MARK: Own changes
-
-  /// Changes names. The leader sends this mount no recall for them, which could wait for this very change: the kernel
-  /// locks a directory while a program changes it.
-  ///
-  /// - Parameter result: the state of the names after the change.
-  func changeNames<Value>(
-    _ paths: [PathAndFileID], result: (Value) -> LeaseCache.OwnChangeResult, _ change: () async throws -> Value
-  ) async throws -> Value {
-    let places = paths.compactMap(self.place)
-    guard places.count == paths.count else { return try await change() }
-    let changes = self.withCache { cache, now in
-      places.map { cache.beginChange(of: $0.name, in: $0.directory, at: now) }
-    }
-    var outcome = LeaseCache.OwnChangeResult.unknown
-    defer { self.withCache { [outcome] cache, _ in for change in changes { cache.end(change, as: outcome) } } }
-    do {
-      let value = try await self.holder.withOwnChange(change)
-      outcome = result(value)
-      return value
-    } catch {
-      if !Self.isRefusal(error) { self.holder.restart() }
-      throw error
-    }
-  }
-
-  /// Whether a change that has failed with this error will never be applied.
-  private static func isRefusal(_ error: any Error) -> Bool {
-    let codes: [BlocktreeError.Code] = [
-      .notFound, .alreadyExists, .permissionDenied, .invalidArgument, .failedPrecondition, .outOfRange,
-      .resourceExhausted,
-    ]
-    return (error as? BlocktreeError).map { codes.contains($0.code) } ?? false
   }
 }

@@ -76,6 +76,7 @@ private struct DirectoryModel {
       guard self.isLeased else { return }
       self.isLeased = false
       self.inbox.append { $0.test.forget(.access(to: Self.directories)) }
+    case 90..<96: self.writeOwn(file)
     default:
       guard let index = self.requests.indices.randomElement(using: &self.random) else { return }
       try self.requests.remove(at: index)(&self)
@@ -134,6 +135,16 @@ private struct DirectoryModel {
       // The other client's change fails with a conflict.
       if model.entries != formerEntries { model.change = nil }
       model.requests.append { $0.test.cache.end(change, as: result) }
+    }
+  }
+
+  /// Writes a file through the mount, without a recall.
+  private mutating func writeOwn(_ file: Int) {
+    let change = self.test.cache.beginChange(of: self.files[file].id)
+    self.requests.append { model in
+      model.files[file].version += 1
+      let result = model.files[file]
+      model.requests.append { $0.test.cache.end(change, with: result, at: $0.test.now) }
     }
   }
 

@@ -148,6 +148,49 @@ struct LeaseCacheTests {
     #expect(try test.answers("a", "b", "c", "d", "e") == [nil, nil, nil, nil, nil])
   }
 
+  @Test("A rename keeps a listing complete, unless both names may have stayed", arguments: [UInt32(1), 2])
+  func ownRename(linkCount: UInt32) throws {
+    var test = TestLeaseCache()
+    let file = FileInfo.leased(1, linkCount: linkCount)
+    try test.list(["a": file, "b": two])
+    let (source, target) = (try test.beginChange(of: "a"), try test.beginChange(of: "b"))
+    test.cache.end(source, as: .movedAway(file))
+    test.cache.end(target, as: .named(file))
+    #expect(test.listing == (linkCount == 1 ? ["b": file.id] : nil))
+  }
+
+  @Test("A new file's description is cached only if no recall has come since the request")
+  func ownCreation() throws {
+    let directories = [Self.directory]
+    let recalls: [LeaseRecall?] = [
+      nil, .absentNames(in: directories), .description(one.id, in: directories), .access(to: directories),
+    ]
+    for recall in recalls {
+      var test = TestLeaseCache()
+      try test.list([:])
+      let change = try test.beginChange(of: "a")
+      if let recall { test.forget(recall) }
+      try test.look(up: "z", nil)
+      test.cache.end(change, as: .named(one))
+      test.cache.recordCreation(of: one, by: change, at: test.now)
+      #expect(test.description(of: one) == (recall == nil ? one : nil))
+    }
+  }
+
+  @Test("The result of a write replaces a cached description, but does not restore a recalled one")
+  func ownWrite() throws {
+    var test = TestLeaseCache()
+    try test.list(["a": one, "b": two])
+    test.forget(.description(two.id, in: [Self.directory]))
+    for var file in [one, two] {
+      let change = test.cache.beginChange(of: file.id)
+      file.version += 1
+      test.cache.end(change, with: file, at: test.now)
+    }
+    #expect(test.description(of: one)?.version == 2 && test.description(of: two) == nil)
+    #expect(test.cache.isChanging(one.id, at: test.now) && !test.cache.isChanging(one.id, at: test.now + .seconds(1)))
+  }
+
   @Test("After a recall of access or paths, the results of own changes are cached only under a new grant")
   func endedLease() throws {
     for recall in [LeaseRecall.access(to: [Self.directory]), .paths(of: [Self.directory])] {
