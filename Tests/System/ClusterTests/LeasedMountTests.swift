@@ -31,6 +31,10 @@ struct LeasedMountTests {
     ("btrpc chmod 755 $path/file", ["file": "3 755 old"]),
     ("btrpc rm $path/file", ["file": Mounts.missing]),
     ("btrpc mv $path/sub $path/new", ["sub/inner": Mounts.missing, "new/inner": "5 644 inner"]),
+    // The first mount caches the results of its own changes.
+    ("printf own > $here/new; printf er >> new", ["new": "5 644 owner"]),
+    ("printf own > $here/file; printf er >> file", ["file": "5 644 owner"]),
+    ("mv $here/file $here/new; printf other > file", ["file": "5 644 other", "new": "3 644 old"]),
     // The kernel moves its cached name into a directory in which the mount has not looked before.
     ("mv $here/file $here/empty/file; mv empty/file new", ["empty/file": Mounts.missing, "new": "3 644 old"]),
     ("mv $here/file $here/empty/file; chmod 755 empty/file", ["empty/file": "3 755 old", "file": Mounts.missing]),
@@ -56,6 +60,23 @@ struct LeasedMountTests {
         for (name, state) in change.states {
           #expect(try await mounts.state(of: "\(number)/\(name)") == state, "\(name) after: \(change.script)")
         }
+      }
+    }
+  }
+
+  @Test("a mount takes a lease at its start, and needs no reads to create, save and remove files")
+  func ownChanges() async throws {
+    try await Mounts.with(members: 1) { mounts in
+      try await eventually { try await mounts.cluster.metric("blocktree_cluster_leases", of: 0) == 2 }
+      try await eventually("the mount knows the results of its changes") {
+        let before = try await mounts.readCountOfProcess()
+        // A recall for the mount's own write would make `stat` ask.
+        let script = """
+          printf text > $0/lock; test $(stat --format=%s $0/lock) = 4; rm $0/lock; test ! -e $0/lock
+          printf text > $0/new; mv --no-target-directory $0/new $0/$1; test ! -e $0/new
+          """
+        try await Program.succeed("sh", ["-ec", script, mounts.first, UUID().uuidString])
+        return try await mounts.readCountOfProcess() == before
       }
     }
   }

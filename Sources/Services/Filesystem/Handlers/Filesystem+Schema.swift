@@ -32,6 +32,11 @@ extension OperationContext {
     do { self.operation = try OperationID(operation) } catch { throw .invalid(field: error.field) }
     self.fingerprint = try RequestFingerprint(request)
     if !operation.leaseHolder.isEmpty { self.leaseHolder = try LeaseHolderID(request: operation.leaseHolder, caller) }
+    guard let holder = self.leaseHolder, !operation.forgottenFiles.isEmpty else { return }
+    guard operation.forgottenFiles.count <= ForgottenFiles.countMax,
+      let files = try? operation.forgottenFiles.map(FileID.init)
+    else { throw .invalid(field: "forgotten_files") }
+    self.forgottenFiles = ForgottenFiles(files, by: holder)
   }
 
   /// - Parameter content: nil while the data is still arriving. The context has no fingerprint then.

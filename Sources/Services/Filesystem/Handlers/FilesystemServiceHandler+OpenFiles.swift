@@ -32,6 +32,7 @@ extension FilesystemServiceHandler {
         isExclusive: request.exclusive,
         operation: context.operation)
       creation?.leaseHolder = context.leaseHolder
+      creation?.forgottenFiles = context.forgottenFiles
       creation?.fingerprint = context.fingerprint
     }
     let opened = try await self.openFiles.open(

@@ -42,7 +42,8 @@ extension LeaseStream.Message {
   func message(in generation: Generation) -> Blocktree_V1_HoldLeasesResponse {
     switch self {
     case .recall(let recall): .with { $0.recalls = [recall.message(in: generation)] }
-    case .renewed(let renewal, let duration): .with { ($0.renewal, $0.leaseMs) = (renewal, duration.milliseconds) }
+    case .renewed(let renewal, let duration):
+      .with { ($0.renewal, $0.leaseMs, $0.sparesForgottenFiles) = (renewal, duration.milliseconds, true) }
     }
   }
 }

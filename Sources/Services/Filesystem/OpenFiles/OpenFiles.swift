@@ -119,6 +119,7 @@ package final class OpenFiles: Sendable {
     package let unix: UnixAttributes?
     /// See ``OperationContext/leaseHolder``.
     var leaseHolder: LeaseHolderID?
+    var forgottenFiles: ForgottenFiles?
     var fingerprint: RequestFingerprint?
 
     package init(
@@ -204,6 +205,7 @@ package final class OpenFiles: Sendable {
     guard let creation else { return try await self.findExistingFile(path, writes: writes, for: caller) }
     var context = OperationContext(caller: caller, operation: creation.operation)
     (context.leaseHolder, context.fingerprint) = (creation.leaseHolder, creation.fingerprint)
+    context.forgottenFiles = creation.forgottenFiles
     let request = context
     return try await Retry.whileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }

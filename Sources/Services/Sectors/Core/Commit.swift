@@ -51,11 +51,14 @@ package struct Commit: Sendable {
     package let result: [UInt8]
     /// Identifies the request; at most 64 bytes, empty if it is unknown.
     package let requestDigest: [UInt8]
+    /// Not sent to other processes.
+    let forgottenFiles: ForgottenFiles?
 
-    package init(id: OperationID, result: [UInt8], requestDigest: [UInt8] = []) {
+    package init(id: OperationID, result: [UInt8], requestDigest: [UInt8] = [], forgottenFiles: ForgottenFiles? = nil) {
       self.id = id
       self.result = result
       self.requestDigest = requestDigest
+      self.forgottenFiles = forgottenFiles
     }
   }
 

@@ -122,7 +122,7 @@ extension SectorCluster {
       try self.requireAllowedFormat(of: record)
       let old = presentInodes[record.fileID] ?? NewestInode(record: nil, unfinished: [])
       try await self.validateRecord(record, over: old, by: committer, policy, view, &accepted)
-      accepted.cachedDataChanges += CachedDataChange.all(from: old.record, to: record, by: commit.leaseHolder)
+      accepted.cachedDataChanges += commit.cachedDataChanges(from: old.record, to: record)
       accepted.featureFacts += self.hooks.facts(from: old.record, to: record)
     }
     for file in commit.removals {
@@ -131,7 +131,7 @@ extension SectorCluster {
       }
       try policy.authorizeRemoval(of: old)
       accepted.removed[file] = old.version
-      accepted.cachedDataChanges += CachedDataChange.all(from: old, to: nil, by: commit.leaseHolder)
+      accepted.cachedDataChanges += commit.cachedDataChanges(from: old, to: nil)
       accepted.featureFacts += self.hooks.facts(from: old, to: nil)
       if old.attributes.part.type == .file { accepted.removedFiles.append(file) }
       if old.attributes.part.type == .credential { accepted.removedCredentials.insert(file) }

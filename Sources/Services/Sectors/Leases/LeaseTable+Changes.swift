@@ -80,7 +80,7 @@ extension LeaseTable {
     guard id != change.origin else { return false }
     guard change.subject.data == .description || change.subject.data == .absentNames else { return true }
     // An earlier change has recalled the data, and no lease has covered it since.
-    return !self.recentChanges.lastChangeHasDirectories(of: change)
+    return !self.recentChanges.lastChangeHasDirectories(of: change, unknownTo: id)
       || !self.recentChanges.hasChange(of: change.subject, since: now - LeaseLimits.quietTime, unknownTo: id)
   }
 

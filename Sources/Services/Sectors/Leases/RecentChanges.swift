@@ -14,6 +14,9 @@ struct RecentChanges: Sendable {
     var unfinished: [LeaseHolderID?] = []
     /// The directories whose holders the last change has left without the data.
     var directories: [InodeNumber] = []
+    /// The origin of that change, and the directories of the last change with another origin.
+    var directoriesOrigin: LeaseHolderID?
+    var directoriesOfOthers: [InodeNumber] = []
     var lastEnd: Instant?
     var lastOrigin: LeaseHolderID?
     /// When the last change with another origin than `lastOrigin` has ended.
@@ -23,8 +26,11 @@ struct RecentChanges: Sendable {
   private var histories: [CachedDataChange.Subject: History] = [:]
 
   mutating func begin(_ change: CachedDataChange) {
-    self.histories[change.subject, default: History()].unfinished.append(change.origin)
-    self.histories[change.subject]?.directories = change.directories + change.newDirectories
+    var history: History = self.histories.removeValue(forKey: change.subject) ?? History()
+    history.unfinished.append(change.origin)
+    if history.directoriesOrigin != change.origin { history.directoriesOfOthers = history.directories }
+    (history.directories, history.directoriesOrigin) = (change.directories + change.newDirectories, change.origin)
+    self.histories[change.subject] = history
   }
 
   /// Call this when the change was applied, or never will be.
@@ -45,8 +51,11 @@ struct RecentChanges: Sendable {
   }
 
   /// Whether the last change of the data has concerned the same directories. It may have been validated before a move.
-  func lastChangeHasDirectories(of change: CachedDataChange) -> Bool {
-    self.histories[change.subject]?.directories == change.directories
+  /// The holder's own changes do not count.
+  func lastChangeHasDirectories(of change: CachedDataChange, unknownTo holder: LeaseHolderID) -> Bool {
+    guard let history = self.histories[change.subject] else { return false }
+    return (history.directoriesOrigin == holder ? history.directoriesOfOthers : history.directories)
+      == change.directories
   }
 
   mutating func forgetChanges(before start: Instant) {

@@ -12,6 +12,7 @@ package struct OperationContext: Sendable {
   var fingerprint: RequestFingerprint?
   /// The holder of leases that has forgotten the names in this request; nil for none.
   package var leaseHolder: LeaseHolderID?
+  var forgottenFiles: ForgottenFiles?
   /// Whether no earlier attempt of the operation can have been applied.
   package var isFirstAttempt = false
   /// Which replaced files go to the trash.
@@ -50,6 +51,7 @@ package struct OperationContext: Sendable {
 
   var identifiedOperation: IdentifiedOperation? {
     guard let operation = self.operation, let path = self.caller.path else { return nil }
-    return IdentifiedOperation(id: operation, principal: path, request: self.fingerprint)
+    return IdentifiedOperation(
+      id: operation, principal: path, request: self.fingerprint, forgottenFiles: self.forgottenFiles)
   }
 }

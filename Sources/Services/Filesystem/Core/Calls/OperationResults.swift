@@ -10,6 +10,7 @@ struct IdentifiedOperation: Sendable {
   let principal: TreePath
   /// Nil while the data of an upload is still arriving.
   let request: RequestFingerprint?
+  var forgottenFiles: ForgottenFiles?
 }
 
 /// The results that sessions store, by which the service recognizes a retry.

@@ -154,7 +154,10 @@ struct Edit: Sendable {
     guard let operation else { return }
     let changed = self.directories.keys.sorted() + [file].compactMap(\.self)
     let digest = try await RequestDigests(filesystem: self.filesystem).digest(of: operation, changing: changed)
-    self.operations.append(.init(id: operation.id, result: OperationResults.encode(file), requestDigest: digest))
+    self.operations.append(
+      .init(
+        id: operation.id, result: OperationResults.encode(file), requestDigest: digest,
+        forgottenFiles: operation.forgottenFiles))
     self.sessionOwners[operation.id.session] = operation.principal
   }
 
