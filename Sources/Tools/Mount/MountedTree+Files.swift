@@ -133,7 +133,8 @@ extension MountedTree {
       return nil
     }
     let asked = ContinuousClock.now
-    let content = try await self.tree.read(try self.path(of: node), count: countMax)
+    let leased: FileBytes? = try await self.prefetcher(forReading: node)?.smallFile(self.path(of: node))
+    let content = if let leased { leased } else { try await self.tree.read(try self.path(of: node), count: countMax) }
     try self.requireSameFile(node, content.info)
     self.timedLeases?.record(content.info, asked: asked)
     guard UInt64(content.bytes.count) == content.info.size else { return nil }
@@ -219,7 +220,12 @@ extension MountedTree {
         state.nodes.recordCachedEnd(upTo: range.upperBound, isEnd: !isDirect && range.upperBound >= info.size, of: node)
       }
     } read: { offset, count, version in
-      try await file.use { try await $0.read(at: offset, count: count, since: version) }
+      if !writes, let version, let prefetcher = self.prefetcher(forReading: node), let path = try? self.path(of: node),
+        let content = await prefetcher.read(path, at: offset, count: count, since: version)
+      {
+        return content
+      }
+      return try await file.use { try await $0.read(at: offset, count: count, since: version) }
     }
     let store: WriteQueue.Store = { bytes, change, former in
       guard let formerContent else {

@@ -76,6 +76,16 @@ extension MountedTree {
       entry.attributesValidFor, kernelLeases.lendAttributes(info, of: entry.node, isOpen: false))
   }
 
+  /// The prefetcher, if it should read this file.
+  func prefetcher(forReading node: FUSENode) -> Prefetcher? {
+    guard let leases = self.tree.leases, let prefetcher = leases.prefetcherIfDistant,
+      let info = self.state.withLock({ $0.nodes.file(node) }).flatMap(leases.cachedInfo),
+      // A permission by the key of a directory above can end without a recall.
+      self.options.ownership.permitsProfile(.read, of: info)
+    else { return nil }
+    return prefetcher
+  }
+
   /// Call this before a name moves to another place.
   func noteMove(from place: EntryName, to newPlace: EntryName) {
     if let file = self.file(at: place) { self.kernelLeases?.noteMove(of: file, from: place, to: newPlace) }
@@ -111,8 +121,9 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
 
   init(tree: MountedTree<Tree>, leases: MountLeases) { (self.tree, self.leases) = (tree, leases) }
 
-  func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID]) {
+  func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID], asked: ContinuousClock.Instant) {
     self.leases.withCache { $0.renew(until: expiry, returned: returned, at: $1) }
+    self.leases.distance.recordAnswer(sent: asked, at: .now)
     self.renewals.continuation.yield()
     self.tree.kernelLeases?.removeExpired()
   }

@@ -135,6 +135,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   /// not used.
   package func flushAndRecoverPeriodically() async {
     while (try? await Task.sleep(for: MountLimits.writeBufferingTime)) != nil {
+      self.tree.leases?.prefetcher.dropUnusedContents()
       let begin = ContinuousClock.now - MountLimits.writeBufferingTime
       for opening in self.state.withLock({ $0.files.all }) {
         if opening.writes.hasWritesOrFailure { await opening.writes.startStoringIfIdle() }

@@ -11,7 +11,7 @@ import Trust
 struct LeasedReadTests {
   private struct EmptyCache: LeaseUser {
     var isIdle: Bool { false }
-    func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID]) {}
+    func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID], asked: ContinuousClock.Instant) {}
     func leasesLost() {}
     func directoriesToReturn() -> [FileID] { [] }
     func forget(_ recall: LeaseRecall) {}

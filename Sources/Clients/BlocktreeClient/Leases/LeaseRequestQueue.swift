@@ -93,7 +93,7 @@ final class LeaseRequestQueue: Sendable {
       (state.hasLeases, state.sparesForgottenFiles) = (true, message.sparesForgottenFiles)
       self.user.leasesRenewed(
         until: renewal.sent + .milliseconds(message.leaseMs) - LeaseHolder.safetyMargin,
-        returned: answered.flatMap(\.returned))
+        returned: answered.flatMap(\.returned), asked: renewal.sent)
     }
   }
 

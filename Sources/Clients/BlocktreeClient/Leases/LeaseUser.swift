@@ -5,8 +5,10 @@
 package protocol LeaseUser: Sendable {
   /// The cache may be used until `expiry`. After the first call, reads may ask for leases.
   ///
-  /// - Parameter returned: results of ``directoriesToReturn()`` that the leader has taken back.
-  func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID])
+  /// - Parameters:
+  ///   - returned: results of ``directoriesToReturn()`` that the leader has taken back.
+  ///   - asked: when the holder has sent this renewal.
+  func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID], asked: ContinuousClock.Instant)
   /// All leases have ended. The cache must forget everything, and ignore the answers to earlier requests.
   func leasesLost()
   /// Forgets directories whose leases should end. The cache must ignore new leases of them until they are reported as

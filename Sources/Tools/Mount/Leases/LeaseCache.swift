@@ -82,10 +82,16 @@ struct LeaseCache: Sendable {
     if let directory { self.update(directory) { $0.noteUse(at: now) } }
   }
 
-  mutating func description(of file: FileID, at now: Instant) -> Description? {
+  /// A description for a guess, which must not prolong the lease.
+  func descriptionWithoutUse(of file: FileID, at now: Instant) -> Description? {
     guard self.isValid(at: now), let description = self.descriptions[file], !description.hasEnded(at: now) else {
       return nil
     }
+    return description
+  }
+
+  mutating func description(of file: FileID, at now: Instant) -> Description? {
+    guard let description = self.descriptionWithoutUse(of: file, at: now) else { return nil }
     self.noteUse(of: description.directory, at: now)
     return description
   }

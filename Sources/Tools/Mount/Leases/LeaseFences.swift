@@ -107,4 +107,6 @@ enum DirectoryReference: Hashable, Sendable {
   /// The directory at the mounted path.
   case root
   case id(FileID)
+
+  init(_ directory: PathAndFileID) { self = directory.knownFile.map { .id($0.file) } ?? .root }
 }

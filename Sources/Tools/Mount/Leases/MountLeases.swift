@@ -9,6 +9,8 @@ package final class MountLeases: Sendable {
 
   let holder: LeaseHolder
   let cache: SharedLeaseCache
+  let prefetcher: Prefetcher
+  let distance: LeaderDistance = LeaderDistance()
   private let client: Client
   private let root: TreePath
   private let backgroundWork: BackgroundWork
@@ -20,7 +22,10 @@ package final class MountLeases: Sendable {
     self.root = root
     self.backgroundWork = backgroundWork
     self.cache = SharedLeaseCache(cacheSize)
+    self.prefetcher = Prefetcher(self.holder, self.cache, backgroundWork)
   }
+
+  var prefetcherIfDistant: Prefetcher? { self.distance.isDistant ? self.prefetcher : nil }
 
   /// Uses the cache. `body` also gets the present time.
   @discardableResult
@@ -40,6 +45,13 @@ package final class MountLeases: Sendable {
     if let known = path.knownFile { return known.name.map { (.id(known.file), $0) } }
     guard path.path.parent == self.root, let name = path.path.last else { return nil }
     return (.root, name)
+  }
+
+  private func directory(containing path: PathAndFileID) -> PathAndFileID {
+    path.knownFile.map {
+      PathAndFileID(
+        path.hasStalePath ? path.path : path.path.parent ?? .root, .init($0.file), isLost: path.hasStalePath)
+    } ?? PathAndFileID(self.root)
   }
 
   // MARK: Starting
@@ -69,6 +81,11 @@ package final class MountLeases: Sendable {
       if let cached = self.cache.info(of: place.name, in: place.directory) {
         return try cached ?? { throw Self.notFound(path) }()
       }
+      if let prefetcher = self.prefetcherIfDistant,
+        let listed = await prefetcher.lookUp(place.name, in: self.directory(containing: path))
+      {
+        return try listed ?? { throw Self.notFound(path) }()
+      }
     } else if let file = isRoot ? self.withCache({ cache, _ in cache.root }) : path.knownFile?.file,
       let info = self.cachedInfo(of: file)
     {
@@ -77,7 +94,9 @@ package final class MountLeases: Sendable {
     guard let ticket = self.takeTicket() else {
       return try await self.client.at(path).stat(path.description, followsLink: false)
     }
+    let sent: Instant = .now
     let (info, grant) = try await self.holder.stat(path, leasesFileItself: isRoot)
+    self.distance.recordAnswer(sent: sent, at: .now)
     if let grant {
       let granted = LeaseCache.Granted(grant: grant, directory: isRoot ? .root : place?.directory, ticket: ticket)
       self.withCache { $0.record(info, named: place?.name, granted, at: $1) }
@@ -94,7 +113,19 @@ package final class MountLeases: Sendable {
   }
 
   func list(_ directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool) async throws -> DirectoryPage {
-    let reference = directory.knownFile.map { DirectoryReference.id($0.file) } ?? .root
+    let prefetcher: Prefetcher? = self.prefetcherIfDistant
+    let page: DirectoryPage =
+      if cursor == nil, let first = await prefetcher?.firstPage(of: directory) { first } else {
+        try await self.singlePage(of: directory, after: cursor, includesInfo: includesInfo)
+      }
+    prefetcher?.recordOrder(of: page, in: directory, isFirst: cursor == nil)
+    return page
+  }
+
+  private func singlePage(
+    of directory: PathAndFileID, after cursor: [UInt8]?, includesInfo: Bool
+  ) async throws -> DirectoryPage {
+    let reference = DirectoryReference(directory)
     let isUseful = cursor.map { cursor in self.withCache { cache, _ in cache.awaitsPage(of: reference, after: cursor) }
     }
     guard isUseful ?? true,
@@ -113,8 +144,7 @@ package final class MountLeases: Sendable {
     guard let ticket = self.takeTicket() else { return nil }
     let (page, grant) = try await self.holder.list(directory, after: cursor, includesInfo: includesInfo, waits: waits)
     if let grant {
-      let granted = LeaseCache.Granted(
-        grant: grant, directory: directory.knownFile.map { .id($0.file) } ?? .root, ticket: ticket)
+      let granted = LeaseCache.Granted(grant: grant, directory: DirectoryReference(directory), ticket: ticket)
       self.withCache { $0.record(page, after: cursor, granted, at: $1) }
     }
     return (page, grant?.isUsable ?? false)
@@ -125,11 +155,7 @@ package final class MountLeases: Sendable {
   /// Lists a whole directory in the background if programs look up its names one by one; see ``ListingPrefetch``.
   private func prefetchIfUseful(_ id: FileID, containing path: PathAndFileID) {
     guard self.cache.startsPrefetch(of: id, isOutdated: true) else { return }
-    let directory =
-      path.knownFile.map {
-        PathAndFileID(
-          path.hasStalePath ? path.path : path.path.parent ?? .root, .init($0.file), isLost: path.hasStalePath)
-      } ?? PathAndFileID(self.root)
+    let directory: PathAndFileID = self.directory(containing: path)
     self.backgroundWork.start {
       await self.cache.prefetch(id) { cursor in
         try await self.leasedPage(of: directory, after: cursor, includesInfo: true, waits: true)

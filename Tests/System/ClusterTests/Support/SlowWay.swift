@@ -16,7 +16,8 @@ final class SlowWay: Sendable {
   /// - Parameters:
   ///   - server: host and port.
   ///   - rate: the bytes that each connection may send in a second.
-  init(to server: (host: String, port: Int), rate: Int64) async throws {
+  ///   - delay: how much later these bytes arrive.
+  init(to server: (host: String, port: Int), rate: Int64, delay: TimeAmount = .zero) async throws {
     let valve = Valve()
     let host = NodeUnderTest.newHost()
     self.listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -26,7 +27,7 @@ final class SlowWay: Sendable {
       .childChannelInitializer { caller in
         ClientBootstrap(group: caller.eventLoop).channelOption(.autoRead, value: false)
           .connect(host: server.host, port: server.port).flatMapThrowing { server in
-            try caller.pipeline.syncOperations.addHandler(Passage(to: server, valve, rate: rate))
+            try caller.pipeline.syncOperations.addHandler(Passage(to: server, valve, rate: rate, delay: delay))
             try server.pipeline.syncOperations.addHandler(Passage(to: caller, valve, rate: .max))
           }
       }.bind(host: host, port: 0).get()
@@ -36,11 +37,15 @@ final class SlowWay: Sendable {
 
   deinit { self.listener.close(promise: nil) }
 
+  /// How many delays have passed one after another. Calls that are sent together count once.
+  var roundCount: Int { self.valve.rounds.withLock { $0.count } }
+
   func close() { self.valve.isClosed.store(true, ordering: .relaxed) }
 }
 
 private final class Valve: Sendable {
   let isClosed = Atomic(false)
+  let rounds = Mutex((count: 0, end: NIODeadline.distantPast))
 
   /// Reads from a channel after a delay, and not before the valve is open.
   func read(from channel: any Channel, in delay: TimeAmount) {
@@ -61,12 +66,14 @@ private final class Passage: ChannelInboundHandler {
   private let other: any Channel
   private let valve: Valve
   private let rate: Int64
+  private let delay: TimeAmount
   private var byteCount: Int64 = 0
 
-  init(to other: any Channel, _ valve: Valve, rate: Int64) {
+  init(to other: any Channel, _ valve: Valve, rate: Int64, delay: TimeAmount = .zero) {
     self.other = other
     self.valve = valve
     self.rate = rate
+    self.delay = delay
   }
 
   func handlerAdded(context: ChannelHandlerContext) {
@@ -80,7 +87,10 @@ private final class Passage: ChannelInboundHandler {
     if self.valve.isClosed.load(ordering: .relaxed) { return }
     let bytes = self.unwrapInboundIn(data)
     self.byteCount += Int64(bytes.readableBytes)
-    self.other.writeAndFlush(bytes, promise: nil)
+    guard self.delay > .zero else { return self.other.writeAndFlush(bytes, promise: nil) }
+    let arrival = NIODeadline.now() + self.delay
+    self.valve.rounds.withLock { if $0.end <= .now() { $0 = ($0.count + 1, arrival) } }
+    context.eventLoop.scheduleTask(deadline: arrival) { [other] in other.writeAndFlush(bytes, promise: nil) }
   }
 
   func channelReadComplete(context: ChannelHandlerContext) {
