@@ -22,9 +22,11 @@ struct MountedFolder: Sendable {
   private static let cacheSize = MemoryCacheSize(mebibytes: 16)
 
   /// Runs `body` with the root directory of the client's domain, which is cached under leases.
-  static func with<Value>(_ client: Client, _ body: (MountedFolder) async throws -> Value) async throws -> Value {
+  static func with<Value>(_ client: Client, fetchesAhead: Bool = false, _ body: (MountedFolder) async throws -> Value)
+    async throws -> Value
+  {
     let backgroundWork = BackgroundWork()
-    let leases = MountLeases(client, root: .root, self.cacheSize, backgroundWork)
+    let leases = MountLeases(client, root: .root, self.cacheSize, backgroundWork, assumesDistance: fetchesAhead)
     return try await self.with(
       ClientTree(client, backgroundWork, leases: leases), at: .root, client, backgroundWork, body)
   }

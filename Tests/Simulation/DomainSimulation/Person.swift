@@ -51,7 +51,7 @@ struct Person: Sendable {
           let anonymous = try profile.anonymous.starting(from: SimulatedCluster.addresses.map { "\($0):7777" })
           return try await withClient(anonymous, configuration: self.configuration) { anonymous in
             try await MountedFolder.with(owner) { ownerFolder in
-              try await MountedFolder.with(resident) { residentFolder in
+              try await MountedFolder.with(resident, fetchesAhead: true) { residentFolder in
                 try await body([
                   Person(role: .owner, client: owner), Person(role: .resident, client: resident),
                   Person(role: .guest, client: guest), Person(role: .anonymous, client: anonymous),

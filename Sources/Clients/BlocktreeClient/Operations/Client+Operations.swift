@@ -41,10 +41,9 @@ extension Client {
 }
 
 extension FileRequest {
-  /// Whether all members give the same answer. Only the leader grants leases, and each member has its own disk.
+  /// Whether all members give the same answer. Each member has its own disk.
   fileprivate var suitsAnyMember: Bool {
-    guard !self.call.isMutation, !(self.call is Blocktree_V1_StatFilesystemRequest) else { return false }
-    return (self.call as? Blocktree_V1_ListRequest)?.hasLease != true
+    !self.call.isMutation && !(self.call is Blocktree_V1_StatFilesystemRequest)
   }
 
   fileprivate func send(

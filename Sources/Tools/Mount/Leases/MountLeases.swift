@@ -11,12 +11,19 @@ package final class MountLeases: Sendable {
   let cache: SharedLeaseCache
   let prefetcher: Prefetcher
   let distance: LeaderDistance = LeaderDistance()
+  private let assumesDistance: Bool
   private let client: Client
   private let root: TreePath
   private let backgroundWork: BackgroundWork
 
-  /// - Parameter root: the mounted directory. Only its cluster grants leases to the mount.
-  package init(_ client: Client, root: TreePath, _ cacheSize: MemoryCacheSize, _ backgroundWork: BackgroundWork) {
+  /// - Parameters:
+  ///   - root: the mounted directory. Only its cluster grants leases to the mount.
+  ///   - assumesDistance: whether to fetch ahead even from a near leader.
+  package init(
+    _ client: Client, root: TreePath, _ cacheSize: MemoryCacheSize, _ backgroundWork: BackgroundWork,
+    assumesDistance: Bool = false
+  ) {
+    self.assumesDistance = assumesDistance
     self.holder = LeaseHolder(client, at: root)
     self.client = client
     self.root = root
@@ -25,7 +32,7 @@ package final class MountLeases: Sendable {
     self.prefetcher = Prefetcher(self.holder, self.cache, backgroundWork)
   }
 
-  var prefetcherIfDistant: Prefetcher? { self.distance.isDistant ? self.prefetcher : nil }
+  var prefetcherIfDistant: Prefetcher? { self.assumesDistance || self.distance.isDistant ? self.prefetcher : nil }
 
   /// Uses the cache. `body` also gets the present time.
   @discardableResult
