@@ -32,8 +32,8 @@ struct LeasedMountTests {
     ("btrpc rm $path/file", ["file": Mounts.missing]),
     ("btrpc mv $path/sub $path/new", ["sub/inner": Mounts.missing, "new/inner": "5 644 inner"]),
     // The first mount caches the results of its own changes.
-    ("printf own > $here/new; printf er >> new", ["new": "5 644 owner"]),
-    ("printf own > $here/file; printf er >> file", ["file": "5 644 owner"]),
+    ("umask 0; printf own > $here/new; printf er >> new", ["new": "5 666 owner"]),
+    ("chmod 666 file; printf own > $here/file; printf er >> file", ["file": "5 666 owner"]),
     ("mv $here/file $here/new; printf other > file", ["file": "5 644 other", "new": "3 644 old"]),
     // The kernel moves its cached name into a directory in which the mount has not looked before.
     ("mv $here/file $here/empty/file; mv empty/file new", ["empty/file": Mounts.missing, "new": "3 644 old"]),
