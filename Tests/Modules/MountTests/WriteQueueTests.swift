@@ -88,6 +88,23 @@ struct WriteQueueTests {
     #expect((process.state.withLock { $0.underWayCountMax } > 1) == !isOld)
   }
 
+  @Test("Two full steps overlap in a window of one and a half")
+  func fullSteps() async throws {
+    let (pacer, work) = (Pacer { 0 }, BackgroundWork())
+    let begun = Mutex(0)
+    pacer.end(pacer.begin(384 << 10), wasDelivered: true)
+    #expect(pacer.windowByteCount == 3 << 20)
+    let queue = WriteQueue(work, MemoryUsage(max: .max), pacer) { _, _, _ in
+      begun.withLock { $0 += 1 }
+      try await eventually { begun.withLock { $0 } == 2 }
+    }
+    async let running: Void = work.run()
+    for number in UInt64(0)..<4 { try await queue.write(Array(repeating: 0, count: 1 << 20), at: number << 20) }
+    try await queue.flushReportingFailure()
+    work.endRunWhenIdle()
+    await running
+  }
+
   @Test("After a failed write, later ones are not applied until the program got the error", arguments: Seeds.first(8))
   func failures(seed: UInt64) async throws {
     let process = Process(seed: seed, failureRate: 5)

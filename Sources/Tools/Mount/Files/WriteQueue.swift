@@ -145,8 +145,10 @@ actor WriteQueue {
   /// Returns when the step with this number has begun, or nothing is buffered.
   private func startStepsThrough(_ stepNumber: Int) async {
     while self.startedStepCount < stepNumber, let byteCount = self.bufferedWrite?.bytes.count {
+      // A full step cannot grow with the window. If it waited until two fit, the window could never grow that far.
+      let room: Int = self.bufferedWrite?.isFull == true ? 1 : byteCount
       let runningCount: Int = self.startedStepCount - self.endedStepCount
-      if runningCount == 0 || runningCount < Self.concurrentStepsMax && self.pacer.hasRoom(for: byteCount) {
+      if runningCount == 0 || runningCount < Self.concurrentStepsMax && self.pacer.hasRoom(for: room) {
         self.startNextStep()
       } else {
         await self.waitForStepEnd()
