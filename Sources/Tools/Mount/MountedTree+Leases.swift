@@ -131,6 +131,7 @@ private final class LeasingMount<Tree: DomainTree>: LeaseUser {
   func leasesLost() {
     self.noteRoot()
     self.leases.withCache { cache, _ in cache.loseLeases() }
+    self.leases.prefetcher.recordLossOfLeases()
   }
 
   func directoriesToReturn() -> [FileID] {

@@ -27,6 +27,8 @@ struct ContentPrefetch: Sendable {
   private static let batchByteCountMax: Int = 256 << 10
   /// The cost of a file besides its bytes. It also limits the number of files in a batch.
   private static let overheadByteCount: Int = 1 << 10
+  /// Larger bursts can delay the heartbeats of a busy member.
+  private static let pendingCountMax: Int = 384
   private static let expectedCountMax: Int = 4
 
   var walk: TreeWalk = TreeWalk()
@@ -49,10 +51,13 @@ struct ContentPrefetch: Sendable {
     let guess: Guess? = self.removeGuess(of: file.id)
     guard let leased = cache.descriptionWithoutUse(of: file.id, at: now) else { return nil }
     if guess != nil || self.expected.contains(file.id) { self.credit.recordUse(ofCost: Self.cost(of: leased.info)) }
-    // A recall of the directory may have ended the permission to read, even if the file is unchanged.
-    guard let guess, guess.content.info == leased.info,
-      !cache.fences.stops(guess.ticket, about: .directory(leased.directory))
-    else { return nil }
+    guard let guess, guess.content.info == leased.info else { return nil }
+    // A break in the lease may have ended the permission to read, even if the file is unchanged.
+    guard !cache.fences.stops(guess.ticket, about: .directory(leased.directory)) else {
+      // The next files probably had the same break, and must be requested again.
+      for (id, other) in self.guesses where other.ticket <= guess.ticket { _ = self.removeGuess(of: id) }
+      return nil
+    }
     return guess.content
   }
 
@@ -61,6 +66,7 @@ struct ContentPrefetch: Sendable {
     guard let ticket = cache.takeTicket(at: now) else { return [] }
     var linkRoom: Int = self.window.room(at: now)
     var room: Int = min(self.credit.balance, (freeByteCount - self.byteCount) / 2)
+    var count: Int = self.pending.count
     var groups: [(files: [File], cost: Int)] = []
     var expected: [FileID] = []
     self.walk.predict(.file, in: cache) { [guesses, pending, cache] step in
@@ -70,11 +76,11 @@ struct ContentPrefetch: Sendable {
       else { return true }
       let cost: Int = Self.cost(of: info)
       // The last file may exceed the window, which could otherwise never grow.
-      guard expected.isEmpty, cost <= room, linkRoom > 0 else {
+      guard expected.isEmpty, cost <= room, linkRoom > 0, count < Self.pendingCountMax else {
         expected.append(step.id)
         return expected.count < Self.expectedCountMax
       }
-      (room, linkRoom) = (room - cost, linkRoom - cost)
+      (room, linkRoom, count) = (room - cost, linkRoom - cost, count + 1)
       if groups.last.map({ $0.cost + cost > Self.batchByteCountMax }) ?? true { groups.append(([], 0)) }
       groups[groups.count - 1].files.append((step.reference, info))
       groups[groups.count - 1].cost += cost

@@ -14,6 +14,7 @@ struct DirectoryPrefetch: Sendable {
     let name: PathComponent?
     let limits: TreeListingLimits
     fileprivate let isGuess: Bool
+    fileprivate let lossCount: Int
     fileprivate let ticket: LeaseCache.Ticket
     fileprivate let transfer: DownloadWindow.Transfer
   }
@@ -23,11 +24,12 @@ struct DirectoryPrefetch: Sendable {
   /// The directories that a lookup may guess below its name even without credit, to resolve the rest of a path.
   static let pathGuessCount: Int = 12
   static let initialGuessCount: Int = 48
-  /// A directory that is missing again within this time is changing, so its names are requested one by one.
+  /// A directory that is missing again within this time is changing or gets no lease, so it is not listed again.
   private static let pauseAfterListing: Duration = .seconds(10)
-  /// The pause for a directory that is too large for one call, or gets no lease.
-  private static let pauseAfterFailure: Duration = .seconds(60)
-  private static let callCountMax: Int = 48
+  /// The pause for a directory that is too large for one call.
+  private static let pauseForLargeDirectory: Duration = .seconds(60)
+  /// Larger bursts can delay the heartbeats of a busy leader.
+  private static let callCountMax: Int = 24
   /// Guesses leave the rest of the leader's limit to the directories that programs ask for.
   private static let leaseCountMax: Int = 7_680
   private static let pauseCountMax: Int = 8_192
@@ -46,6 +48,8 @@ struct DirectoryPrefetch: Sendable {
   private var unusedGuesses: [FileID: Instant] = [:]
   /// The path of the last miss if that was a lookup. A miss below it is no sign of a walk.
   private var lastLookup: TreePath?
+  /// How often all leases were lost.
+  private var lossCount: Int = 0
   /// The size of recent listings.
   private var typicalByteCount: Int = 2 << 10
 
@@ -90,7 +94,8 @@ struct DirectoryPrefetch: Sendable {
         limits: TreeListingLimits(
           directoryCount: 1 + min(guessCount, freeLeaseCount / callCount),
           entryCount: byteCountMax / Self.entryByteCount, byteCount: 2 * byteCountMax),
-        isGuess: isGuess, ticket: ticket, transfer: self.window.begin(expecting: byteCount / callCount, at: now))
+        isGuess: isGuess, lossCount: self.lossCount, ticket: ticket,
+        transfer: self.window.begin(expecting: byteCount / callCount, at: now))
     }
   }
 
@@ -100,9 +105,9 @@ struct DirectoryPrefetch: Sendable {
   mutating func record(_ listings: [LeasedListing], for request: Request, in cache: inout LeaseCache, at now: Instant) {
     let reference: DirectoryReference = DirectoryReference(request.directory)
     self.pending.remove(reference)
-    let isWhole: Bool = listings.first.map { $0.grant != nil && $0.page.nextCursor == nil } ?? false
+    let pause: Duration = listings.first?.page.nextCursor == nil ? Self.pauseAfterListing : Self.pauseForLargeDirectory
     if self.pauses.count >= Self.pauseCountMax { self.pauses = [:] }
-    self.pauses[reference] = (now + (isWhole ? Self.pauseAfterListing : Self.pauseAfterFailure), request.isGuess)
+    if request.lossCount == self.lossCount { self.pauses[reference] = (now + pause, request.isGuess) }
     self.credit.spend(listings.dropFirst().count)
     var totalByteCount: Int = 0
     for (index, listing) in listings.enumerated() {
@@ -125,6 +130,9 @@ struct DirectoryPrefetch: Sendable {
     }
     self.window.end(request.transfer, byteCount: totalByteCount, at: now)
   }
+
+  /// Lets a walk list its directories again, because earlier results say nothing about new leases.
+  mutating func recordLossOfLeases() { (self.pauses, self.lossCount) = ([:], self.lossCount + 1) }
 
   private func isWorthListing(
     _ reference: DirectoryReference, for name: PathComponent?, in cache: LeaseCache, at now: Instant

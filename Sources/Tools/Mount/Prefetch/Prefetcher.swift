@@ -73,6 +73,8 @@ final class Prefetcher: Sendable {
     }
   }
 
+  func recordLossOfLeases() { self.state.withLock { $0.directories.recordLossOfLeases() } }
+
   private func list(_ directory: PathAndFileID, toward name: PathComponent?) async -> LeasedListing? {
     let requests: [DirectoryPrefetch.Request] = self.update { state, cache, now in
       state.directories.requests(for: directory, name: name, in: &cache, at: now)

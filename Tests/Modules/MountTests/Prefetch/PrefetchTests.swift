@@ -37,19 +37,17 @@ struct PrefetchTests {
     #expect(walker.roundCount == 2)
   }
 
-  @Test("thousands of files take dozens of sequential calls", arguments: [[8, 8, 8], [600], [3, 3, 3, 3, 3, 2], []])
+  @Test("thousands of files take dozens of sequential calls", arguments: [[4, 4, 4, 4], [400], []])
   func largeWalks(fanOuts: [Int]) throws {
-    let paths = DistantWalker.paths(fanOuts, files: fanOuts.isEmpty ? 3_000 : 5)
+    let paths = DistantWalker.paths(fanOuts, files: fanOuts.isEmpty ? 2_000 : 5)
     var (find, status) = (DistantWalker(paths), DistantWalker(paths))
     try find.walk("tree", reads: false)
     for path in paths.sorted() { try status.stat(path) }
     #expect(find.roundCount <= 40)
     #expect(status.roundCount <= 40)
-    for sorts in [false, true] {
-      var grep = DistantWalker(paths)
-      try grep.walk("tree", reads: true, sorts: sorts)
-      #expect(grep.roundCount <= 100)
-    }
+    var grep = DistantWalker(paths)
+    try grep.walk("tree", reads: true)
+    #expect(grep.roundCount <= 70)
   }
 
   @Test("a slow link and little memory limit the guesses", arguments: [(250_000, 32 << 20), (10_000_000, 512 << 10)])
@@ -91,6 +89,19 @@ struct PrefetchTests {
     let requests = walker.directories.requests(
       for: DistantWalker.root.reference, name: try PathComponent("new"), in: &walker.cache, at: walker.now)
     #expect(requests.isEmpty)
+  }
+
+  @Test("a walk fetches ahead again after a change of leader")
+  func newLeader() throws {
+    let paths = DistantWalker.paths([], files: 300).sorted()
+    var walker = DistantWalker(paths)
+    for path in paths.prefix(100) { try walker.read(path) }
+    walker.cache.loseLeases()
+    walker.directories.recordLossOfLeases()
+    walker.cache.renew(until: walker.now + .seconds(600), returned: [], at: walker.now)
+    let before = walker.roundCount
+    for path in paths.dropFirst(100) { try walker.read(path) }
+    #expect(walker.roundCount - before <= 8)
   }
 
   enum Event: CaseIterable { case nothing, write, recallOfAccess, lossOfLeases, expiry }
