@@ -58,6 +58,24 @@ struct UpdateCopyTests {
     }
   }
 
+  @Test("--update spreads neither modes nor old content through hard links")
+  func hardLinks() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        Self.functions + """
+          both() { test "$(copied put -r t /)" = "$1"; test "$(copied get -r /t out)" = "$1"; same; }
+          mkdir t out; echo B > t/b; echo C > t/c; touch -r t/b t/c; both "/t/b /t/c"
+          ln -f t/c t/b; both "/t/b /t/c"
+          ln t/b t/a; both /t/a; both ""
+          rm t/c out/t/c; btrpc mv /t/c /snapshot; ln out/t/a snapshot; ln t/a t/d; chmod 600 t/a
+          both "/t/a /t/b /t/d"; both ""
+          btrpc ls -l /snapshot | grep rw-r--r--; test $(stat -c %a snapshot) = 644
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
   @Test("Without --update, an unchanged tree adds nothing to the trash")
   func noVersions() async throws {
     try await EmbeddedCluster.with { cluster in

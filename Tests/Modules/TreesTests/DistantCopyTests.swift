@@ -47,6 +47,51 @@ struct DistantCopyTests {
     }
   }
 
+  private struct Failing: FileOperations {
+    let code: BlocktreeError.Code
+    let domain = ""
+
+    func perform(_ request: FileRequest) async throws -> FileResponse {
+      throw BlocktreeError(code: self.code, message: "")
+    }
+  }
+
+  @Test(
+    "A timeout is not an empty directory", arguments: [BlocktreeError.Code.deadlineExceeded, .unavailable, .notFound])
+  func failedListing(code: BlocktreeError.Code) async throws {
+    var present = PresentFiles(Failing(code: code))
+    let files = try? await present.files(in: RemotePath(text: "/t"), local: "/nonexistent")
+    #expect(files?.count == (code == .notFound ? 0 : nil))
+  }
+
+  @Test("Timeouts end a copy only when its top no longer answers")
+  func outage() async throws {
+    let watch = OutageWatch()
+    let probes = Mutex(0)
+    let isComplete = try await watch.run {
+      for count in 1...3 {
+        watch.notice(PathFailure(path: "/t", error: BlocktreeError(code: .deadlineExceeded, message: "")))
+        try await eventually { probes.withLock { $0 } == count }
+      }
+      try await Task.sleep(for: .seconds(60))
+    } isReachable: {
+      probes.withLock {
+        $0 += 1
+        return $0 < 3
+      }
+    }
+    #expect(!isComplete)
+    #expect(probes.withLock { $0 } == 3)
+  }
+
+  @Test("Separate files stay only if they match and cannot be linked", arguments: [true, false])
+  func separateFiles(canLink: Bool) {
+    let plan = HardLinkPlan([.missing, .matching(1), .matching(2)]) { _, _ in canLink }
+    #expect(plan.copiesTarget == canLink)
+    #expect(plan.links == (canLink ? [1, 2] : [0]))
+    #expect(HardLinkPlan([.matching(1), .different]) { _, _ in canLink }.copiesTarget)
+  }
+
   @Test("A rounded time counts as equal only on a disk that rounds")
   func coarseTimes() async throws {
     try await EmbeddedCluster.with { cluster in

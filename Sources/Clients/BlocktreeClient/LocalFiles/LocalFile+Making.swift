@@ -8,6 +8,7 @@ extension LocalFile {
   /// The mode bits that a file from the domain can get here. Not setuid, setgid and sticky: the local file belongs to
   /// the user who copied it, and other users could act as that user.
   private static let permissionMask: UInt16 = 0o777
+  private static let unsupportedLinkCodes: [Int32] = [EPERM, EMLINK, EOPNOTSUPP, EXDEV]
 
   /// The local permissions of a file from the domain, whose group does not exist here. The local group gets no more
   /// permissions than others, except the user's private group, which by Linux convention has the user's number.
@@ -96,9 +97,20 @@ extension LocalFile {
       }
       return true
     } catch let error as BlocktreeError {
-      guard [EPERM, EMLINK, EOPNOTSUPP, EXDEV].map({ "\($0)" }).contains(error.metadata["errno"]) else { throw error }
+      guard self.unsupportedLinkCodes.map({ "\($0)" }).contains(error.metadata["errno"]) else { throw error }
       return false
     }
+  }
+
+  /// Tries whether a file can get another name in the directory of a path. True if that is unknown.
+  package static func canLink(beside path: String, to existing: String) -> Bool {
+    let trial: String = ArrivingFile.temporaryName(in: self.split(path).directory)
+    let result: Int32 = UnfinishedFiles.create(trial) {
+      self.withPath(trial) { name in self.withPath(existing) { link($0, name) } }
+    }
+    guard result == 0 else { return !self.unsupportedLinkCodes.contains(errno) }
+    UnfinishedFiles.discard(trial)
+    return true
   }
 
   private static func make(_ path: String, _ written: OverwriteProtectedFiles?, _ make: (String) -> Int32) throws {

@@ -34,17 +34,24 @@ package final class UnchangedLocalFiles: Sendable {
   ///
   /// - Parameter isNamed: see ``LocalWriteOptions/isDestinationExplicit``.
   package func keepFile(_ destination: String, as info: FileInfo, isNamed: Bool) -> Bool {
+    guard let (path, local, mode) = self.match(destination, with: info, isNamed: isNamed) else { return false }
+    return self.claim(path, local, isNamed: isNamed) {
+      mode == local.mode.rawValue || LocalFile.withPath(path) { fchmodat(AT_FDCWD, $0, mode, AT_SYMLINK_NOFOLLOW) } == 0
+    }
+  }
+
+  /// The file that ``keepFile(_:as:isNamed:)`` would accept, and the permissions that it would get.
+  package func match(_ destination: String, with info: FileInfo, isNamed: Bool) -> (
+    path: String, file: LocalFile.Description, mode: UInt32
+  )? {
     guard let path = isNamed ? try? LocalFileDestination(destination, followsLinks: true).path : destination,
       let local = try? LocalFile.describe(path), local.kind == .file, local.size == info.size,
       self.hasTime(of: info, local, at: path)
-    else { return false }
+    else { return nil }
     let former: UInt32 = UInt32(local.mode.rawValue)
     let mode: UInt32 = LocalFile.localMode(info.mode, ofGroup: local.group, former: former)
     // Further names, such as those in a snapshot, must keep their permissions.
-    guard mode == former || local.linkCount <= info.linkCount else { return false }
-    return self.claim(path, local, isNamed: isNamed) {
-      mode == former || LocalFile.withPath(path) { fchmodat(AT_FDCWD, $0, mode, AT_SYMLINK_NOFOLLOW) } == 0
-    }
+    return mode == former || local.linkCount == 1 ? (path, local, mode) : nil
   }
 
   /// Accepts a symbolic link with the original's target and time as its copy.

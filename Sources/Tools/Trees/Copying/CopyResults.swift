@@ -50,6 +50,7 @@ package final class CopyResults: Sendable {
     }
   }
 
+  let outages: OutageWatch = OutageWatch()
   private let state = Mutex(State())
   private let backupID: @Sendable (FileID) -> String?
   private let note: @Sendable (String) -> Void
@@ -81,8 +82,20 @@ package final class CopyResults: Sendable {
   /// Reports the error of one file, so that the others continue. Throws cancellation.
   package func reportError(_ error: any Error) throws {
     if error is CancellationError { throw error }
+    try Task.checkCancellation()
+    self.outages.notice(error)
     self.state.withLock { $0.hasFailed = true }
     self.note(ErrorText.text(for: error))
+  }
+
+  /// Runs a copy, and ends it with a report if none of its top paths can be reached any more.
+  func runUntilOutage(
+    of tops: [RemotePath], _ client: Client?, _ copy: @escaping @Sendable () async throws -> Void
+  ) async throws {
+    guard let client else { return try await copy() }
+    if try await self.outages.run(copy, isReachable: { await OutageWatch.canReach(anyOf: tops, client) }) { return }
+    try self.reportError(
+      CommandFailure("the copy is incomplete, as the cluster does not answer; continue with --update"))
   }
 
   /// Records a property that a copy does not preserve. Each kind is printed in one line at the end.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Synchronization
 
 /// Copies file trees from the domain, or from a backup of it, to this machine. One task walks the tree, and several
 /// others fetch files.
@@ -34,7 +35,9 @@ package struct DownloadCopy: Sendable {
     let remote: RemotePath
     let local: String
     let info: FileInfo
-    let arrival: LocalWriteOptions
+    var arrival: LocalWriteOptions
+    /// Whether to copy the file even if its size and time match.
+    var needsCopy: Bool = false
   }
 
   /// A file or directory to copy, and its destination.
@@ -45,8 +48,6 @@ package struct DownloadCopy: Sendable {
     var info: Result<FileInfo, any Error>?
     /// Whether the user named the file itself, not a directory above it.
     let isNamed: Bool
-    /// Whether the walk has looked for an unchanged copy under the file's other names.
-    var hasAwaitedOtherNames: Bool = false
     /// The result of listing a named directory beside describing it; nil if that was not tried.
     var listing: Result<[DirectoryEntry], any Error>?
   }
@@ -58,22 +59,19 @@ package struct DownloadCopy: Sendable {
     let isNew: Bool
   }
 
-  /// Another name of a file that is copied under its first name.
-  private struct HardLink {
-    let remote: RemotePath
-    let info: FileInfo
-    let local: String
-    let first: String
+  /// The directories that get their times at the end, even after an outage. New ones also get their permissions then.
+  private final class Directories: Sendable {
+    let all: Mutex<[Directory]> = Mutex([])
   }
 
   /// The steps to perform after all files have arrived, and the data for them.
   private struct DeferredSteps {
-    /// The directories that get their times at the end. New ones also get their permissions then.
-    var directories: [Directory] = []
-    var links: [HardLink] = []
+    let directories: Directories
+    /// The names of each file that has several.
+    var linkedNames: [FileID: [File]] = [:]
     var listings: ListingsAhead = ListingsAhead()
-    /// The destinations of files that have several names.
-    var hardLinkTargets: [FileID: String] = [:]
+    /// The names to which the others are linked.
+    var hardLinkTargets: [FileID: File] = [:]
     /// Hashes of the local names of running copies.
     var runningNameHashes: Set<Int> = []
     /// Items that begin after the running copies, for example because one of those has the same name.
@@ -113,14 +111,17 @@ package struct DownloadCopy: Sendable {
 
   /// Copies the path in the domain of each pair to the local path of the pair.
   package func run(_ pairs: [(remote: RemotePath, local: String)]) async throws {
-    var deferredSteps = DeferredSteps()
-    var items = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
-    while !items.isEmpty {
-      try await self.copy(items, &deferredSteps)
-      items = deferredSteps.postponedItems
-      (deferredSteps.postponedItems, deferredSteps.runningNameHashes) = ([], [])
+    let directories: Directories = Directories()
+    try await self.results.runUntilOutage(of: pairs.map(\.remote), self.source.batchClient) {
+      var deferredSteps = DeferredSteps(directories: directories)
+      var items = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
+      while !items.isEmpty {
+        try await self.copy(items, &deferredSteps)
+        items = deferredSteps.postponedItems
+        (deferredSteps.postponedItems, deferredSteps.runningNameHashes) = ([], [])
+      }
     }
-    let made = deferredSteps.directories
+    let made: [Directory] = directories.all.withLock { $0 }
     let failures = try await LocalFile.onThread {
       made.reversed().compactMap { directory in
         do {
@@ -137,16 +138,42 @@ package struct DownloadCopy: Sendable {
 
   /// Copies all items except those that must wait. Returns when they have arrived.
   private func copy(_ items: [Item], _ deferredSteps: inout DeferredSteps) async throws {
+    var links: [(file: File, first: File)] = []
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<File> { try await self.copyBatch($0, sharesStream: $1) }
       for page in items.pages {
         for item in await self.describe(page) { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
       }
+      for (id, names) in deferredSteps.linkedNames.sorted(by: { $0.key < $1.key }) {
+        if let first = deferredSteps.hardLinkTargets[id] {
+          links += names.map { ($0, first) }
+          continue
+        }
+        let plan: HardLinkPlan = try await self.plan(names)
+        var first: File = names[plan.target]
+        first.needsCopy = plan.copiesTarget
+        deferredSteps.hardLinkTargets[id] = first
+        links += names.indices.filter { $0 != plan.target }.map { (names[$0], first) }
+        try await self.start(first, &jobs, &group)
+      }
       try await jobs.waitForAll(in: &group)
     }
-    for link in deferredSteps.links { try await self.makeLink(link) }
-    deferredSteps.links = []
+    for (file, first) in links { try await self.link(file, to: first) }
+    deferredSteps.linkedNames = [:]
   }
+
+  private func plan(_ names: [File]) async throws -> HardLinkPlan {
+    try await LocalFile.onThread {
+      let states: [HardLinkPlan.Name<LocalFile.Identity>] = names.map { name in
+        guard let unchanged = self.unchanged, Self.exists(name) else { return .missing }
+        return unchanged.match(name.local, with: name.info, isNamed: name.arrival.isDestinationExplicit)
+          .map { .matching($0.file.identity) } ?? .different
+      }
+      return HardLinkPlan(states) { LocalFile.canLink(beside: names[$1].local, to: names[$0].local) }
+    }
+  }
+
+  private static func exists(_ file: File) -> Bool { (try? LocalFile.describe(file.local)) != nil }
 
   /// Requests the details of items together. A single tree is listed meanwhile.
   private func describe(_ items: [Item]) async -> [Item] {
@@ -204,7 +231,7 @@ package struct DownloadCopy: Sendable {
       let listing: Result<[DirectoryEntry], any Error>? = item.listing ?? deferredSteps.listings.take(remote)
       // The user may have closed an existing directory, so it keeps its permissions.
       let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local, mode: info.mode) }
-      deferredSteps.directories.append(Directory(path: local, info: info, isNew: isNew))
+      deferredSteps.directories.all.withLock { $0.append(Directory(path: local, info: info, isNew: isNew)) }
       let entries: [DirectoryEntry] = try await withErrorPath(remote.text) {
         if let listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
       }
@@ -214,7 +241,9 @@ package struct DownloadCopy: Sendable {
             remote: remote.appending($0.name), local: LocalPath.join(local, $0.name),
             info: $0.info.map { .success($0) }, isNamed: false)
         }
-        if let client = self.source.batchClient { await deferredSteps.listings.list(below: page, of: remote, client) }
+        if let client = self.source.batchClient {
+          await deferredSteps.listings.list(below: page, of: remote, client, self.results.outages)
+        }
         for inside in items { try await self.copyTree(inside, &deferredSteps, &jobs, &group) }
       }
       if info.isStale { throw PathFailure(path: remote.text, error: BlocktreeError.staleListing) }
@@ -223,32 +252,22 @@ package struct DownloadCopy: Sendable {
         do { try await self.copySymbolicLink(file) } catch { try self.results.reportError(error) }
       }
     default:
-      if self.isRecursive, info.linkCount > 1 {
-        if let first = deferredSteps.hardLinkTargets[info.id] {
-          return deferredSteps.links.append(HardLink(remote: remote, info: info, local: local, first: first))
-        }
-        if self.unchanged != nil, !item.hasAwaitedOtherNames {
-          if try await self.changed(among: [file]).isEmpty {
-            deferredSteps.hardLinkTargets[info.id] = local
-            return
-          }
-          var waiting: Item = item
-          waiting.hasAwaitedOtherNames = true
-          return deferredSteps.postponedItems.append(waiting)
-        }
-        deferredSteps.hardLinkTargets[info.id] = local
-      }
-      if info.size <= CopyLimits.smallFileByteCountMax, self.source.batchClient != nil {
-        return try await jobs.add(file, byteCount: info.size, to: &group)
-      }
-      try await jobs.add(to: &group) {
-        do {
-          if try await !self.changed(among: [file]).isEmpty { try await self.copyFile(remote, local, arrival) }
-        } catch {
-          try self.results.reportError(error)
-        }
-      }
+      guard self.isRecursive, info.linkCount > 1 else { return try await self.start(file, &jobs, &group) }
+      deferredSteps.linkedNames[info.id, default: []].append(file)
     }
+  }
+
+  private func start(_ file: File, _ jobs: inout CopyJobs<File>, _ group: inout CopyJobs<File>.Group) async throws {
+    if file.info.size <= CopyLimits.smallFileByteCountMax, self.source.batchClient != nil {
+      return try await jobs.add(file, byteCount: file.info.size, to: &group)
+    }
+    try await jobs.add(to: &group) {
+      do { try await self.copyIfChanged(file) } catch { try self.results.reportError(error) }
+    }
+  }
+
+  private func copyIfChanged(_ file: File) async throws {
+    if try await !self.changed(among: [file]).isEmpty { try await self.copyFile(file.remote, file.local, file.arrival) }
   }
 
   private static func isDirectory(_ path: RemotePath) -> CommandFailure {
@@ -259,7 +278,9 @@ package struct DownloadCopy: Sendable {
   private func changed(among files: [File]) async throws -> [File] {
     guard let unchanged = self.unchanged else { return files }
     return try await LocalFile.onThread {
-      files.filter { !unchanged.keepFile($0.local, as: $0.info, isNamed: $0.arrival.isDestinationExplicit) }
+      files.filter {
+        $0.needsCopy || !unchanged.keepFile($0.local, as: $0.info, isNamed: $0.arrival.isDestinationExplicit)
+      }
     }
   }
 
@@ -340,27 +361,22 @@ package struct DownloadCopy: Sendable {
   }
 
   /// Makes a hard link. If that fails, for example because the disk does not support links, copies the file again.
-  private func makeLink(_ link: HardLink) async throws {
+  private func link(_ file: File, to first: File) async throws {
     do {
-      if let unchanged = self.unchanged,
-        try await LocalFile.onThread({
-          self.written.contains(link.first) && unchanged.keepLink(link.local, to: link.first)
-        })
-      {
-        return
-      }
-      let isMade = try await LocalFile.onThread {
+      let isLinked: Bool = try await LocalFile.onThread {
         // The first copy may have failed, and the path may have another file.
-        guard self.written.contains(link.first) else { return false }
-        return try LocalFile.makeLinkIfSupported(link.local, to: link.first, written: self.written)
+        guard self.written.contains(first.local) else { return false }
+        if self.unchanged?.keepLink(file.local, to: first.local) == true { return true }
+        guard first.needsCopy || !Self.exists(file),
+          try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written)
+        else { return false }
+        self.results.add(local: file.local, remote: file.remote.text, file.info)
+        return true
       }
-      if isMade {
-        self.results.add(local: link.local, remote: link.remote.text, link.info)
-      } else {
-        let arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
-        let file: File = File(remote: link.remote, local: link.local, info: link.info, arrival: arrival)
-        if try await !self.changed(among: [file]).isEmpty { try await self.copyFile(link.remote, link.local, arrival) }
-      }
+      if isLinked { return }
+      var separate: File = file
+      separate.arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
+      try await self.copyIfChanged(separate)
     } catch {
       try self.results.reportError(error)
     }

@@ -15,12 +15,15 @@ struct ListingsAhead {
   }
 
   /// Lists the small directories among one page of entries, and those below them.
-  mutating func list(below entries: [DirectoryEntry], of directory: RemotePath, _ client: Client) async {
+  mutating func list(
+    below entries: [DirectoryEntry], of directory: RemotePath, _ client: Client, _ outages: OutageWatch
+  ) async {
     var level: [RemotePath] = self.unlisted(among: entries, of: directory)
     while !level.isEmpty {
       let results: [Result<[DirectoryEntry], any Error>] = await level.concurrentResults {
         try await client.entries(of: $0.text)
       }
+      for case .failure(let error) in results { outages.notice(error) }
       for (path, result) in zip(level, results) { self.listings[path] = result }
       let below: [RemotePath] = zip(level, results).flatMap { self.unlisted(among: (try? $1.get()) ?? [], of: $0) }
       level = Array(below.prefix(max(min(Self.countMax - self.listings.count, CopyLimits.batchFileCountMax), 0)))

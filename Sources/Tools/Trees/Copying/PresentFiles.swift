@@ -5,17 +5,26 @@ package import BlocktreeClient
 /// Finds the files that are already at the destination of an upload, with one listing for each directory.
 ///
 /// The local tree tells which directories come next, so they are listed together, however deep they are. A file that
-/// cannot be described is left out, and is copied.
+/// cannot be described is left out, and is copied. Other errors, such as a timeout, fail the file's directory.
 package struct PresentFiles: Sendable {
   private typealias Directory = (local: String, remote: RemotePath)
 
   private let operations: any FileOperations
+  private let outages: OutageWatch
   /// The directories to list; the last one comes next.
   private var pending: [Directory] = []
-  private var firstPages: [RemotePath: DirectoryPage] = [:]
-  private var linkTargets: [RemotePath: String] = [:]
+  private var firstPages: [RemotePath: Result<DirectoryPage?, any Error>] = [:]
+  private var linkTargets: [RemotePath: Result<String?, any Error>] = [:]
 
-  package init(_ operations: any FileOperations) { self.operations = operations }
+  package init(_ operations: any FileOperations, outages: OutageWatch = OutageWatch()) {
+    (self.operations, self.outages) = (operations, outages)
+  }
+
+  /// Describes a single file.
+  func file(at path: RemotePath, followsLink: Bool) async throws -> PresentFile? {
+    let info: FileInfo? = try await self.read(path) { try await $0.stat($1, followsLink: followsLink) }
+    return PresentFile(info, target: info?.type == .symbolicLink ? try await self.target(of: path) : nil)
+  }
 
   /// Begins with these trees, and forgets the earlier ones.
   package mutating func begin(with tops: [(local: String, remote: RemotePath)]) async throws {
@@ -32,17 +41,32 @@ package struct PresentFiles: Sendable {
       try await self.listNext()
     }
     var files: [RemotePath: PresentFile] = [:]
-    var next: DirectoryPage? = self.firstPages.removeValue(forKey: remote)
+    var next: DirectoryPage? = try self.firstPages.removeValue(forKey: remote)?.get()
     while let page = next, !page.isStale {
       for entry in page.entries {
         let path: RemotePath = remote.appending(entry.name)
-        files[path] = PresentFile(entry.info, target: self.linkTargets.removeValue(forKey: path))
+        files[path] = PresentFile(entry.info, target: try self.linkTargets.removeValue(forKey: path)?.get())
       }
       guard let cursor = page.nextCursor else { break }
-      next = try? await self.operations.listPage(remote.text, from: cursor, includesInfo: true)
+      next = try await self.read(remote) { try await $0.listPage($1, from: cursor, includesInfo: true) }
       if let next { await self.readLinks(in: [remote: next]) }
     }
     return files
+  }
+
+  /// Nil after an error that concerns only this file.
+  private func read<Value>(_ path: RemotePath, _ body: (any FileOperations, String) async throws -> Value) async throws
+    -> Value?
+  {
+    do { return try await body(self.operations, path.text) } catch let error as BlocktreeError {
+      if error.affectsOneFile { return nil }
+      self.outages.notice(error)
+      throw PathFailure(path: path.text, error: error)
+    }
+  }
+
+  private func target(of link: RemotePath) async throws -> String? {
+    try await self.read(link) { try await $0.readSymbolicLink($1) }
   }
 
   private mutating func listNext() async throws {
@@ -56,13 +80,13 @@ package struct PresentFiles: Sendable {
       }
       return (paths, pending)
     }
-    let pages: [Result<DirectoryPage, any Error>] = await paths.concurrentResults { [operations] in
-      try await operations.listPage($0.text, includesInfo: true)
+    let pages: [Result<DirectoryPage?, any Error>] = await paths.concurrentResults { [self] path in
+      try await self.read(path) { try await $0.listPage($1, includesInfo: true) }
     }
     try Task.checkCancellation()
     (self.firstPages, self.linkTargets) = ([:], [:])
-    for (path, page) in zip(paths, pages) { self.firstPages[path] = (try? page.get()) ?? DirectoryPage(entries: []) }
-    await self.readLinks(in: self.firstPages)
+    for (path, page) in zip(paths, pages) { self.firstPages[path] = page }
+    await self.readLinks(in: self.firstPages.compactMapValues { try? $0.get() })
   }
 
   private mutating func readLinks(in pages: [RemotePath: DirectoryPage]) async {
@@ -70,10 +94,10 @@ package struct PresentFiles: Sendable {
       page.entries.filter { $0.type == .symbolicLink }.map { directory.appending($0.name) }
     }
     for paths in links.pages {
-      let targets: [Result<String, any Error>] = await paths.concurrentResults { [operations] in
-        try await operations.readSymbolicLink($0.text)
+      let targets: [Result<String?, any Error>] = await paths.concurrentResults { [self] in
+        try await self.target(of: $0)
       }
-      for (path, target) in zip(paths, targets) { self.linkTargets[path] = try? target.get() }
+      for (path, target) in zip(paths, targets) { self.linkTargets[path] = target }
     }
   }
 }
@@ -97,7 +121,7 @@ package struct PresentFile: Sendable {
     case .file:
       // Further names of the present file must keep their mode.
       return self.info.type == .file && self.info.size == local.size
-        && (self.info.mode == local.mode || self.info.linkCount <= local.linkCount)
+        && (self.info.mode == local.mode || self.info.linkCount == 1)
     case .symbolicLink:
       guard let target = self.target else { return false }
       return (try? LocalFile.readSymbolicLink(path))?.utf8.elementsEqual(target.utf8) == true

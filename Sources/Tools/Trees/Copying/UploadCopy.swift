@@ -41,6 +41,8 @@ package struct UploadCopy: Sendable {
     var directory: FileInfo?
     /// The file at the destination; nil if there is none, or that is unknown.
     var present: PresentFile?
+    /// The destination's directory, if it is part of the copy.
+    var parent: RemotePath?
 
     package init(local: String, remote: RemotePath, isDestinationExplicit: Bool, directory: FileInfo? = nil) {
       (self.local, self.remote, self.directory) = (local, remote, directory)
@@ -50,6 +52,8 @@ package struct UploadCopy: Sendable {
 
   /// A process stores larger files in several commits.
   private static let singleCommitByteCountMax = 2 << 20
+  /// A process refuses further names for a file.
+  private static let linkCountMax: Int = 1000
 
   /// A file or directory that is being copied.
   private struct Item: Sendable {
@@ -71,10 +75,10 @@ package struct UploadCopy: Sendable {
     var hasPresentMode: Bool { self.present?.mode == self.description.mode }
     var isPresentDirectory: Bool { self.description.kind == .directory && self.present?.type == .directory }
 
-    /// Whether copying the item may change its directory's entry.
-    func needsEntry(linkedTo first: Item?) -> Bool {
-      guard let first else { return !self.isUnchanged && !self.isPresentDirectory && self.description.kind != .other }
-      return !self.isUnchanged || !first.isUnchanged || first.present?.id != self.present?.id
+    /// Whether copying the item changes its directory's entry.
+    var needsEntry: Bool { !self.isUnchanged && !self.isPresentDirectory && self.description.kind != .other }
+    var nameState: HardLinkPlan.Name<FileID> {
+      self.present.map { self.isUnchanged ? .matching($0.id) : .different } ?? .missing
     }
 
     /// Whether the file is read-only and has further names. Adding a name needs permission to write the file.
@@ -95,19 +99,31 @@ package struct UploadCopy: Sendable {
     var directories: [(item: Item, info: FileInfo)] = []
     /// The directories whose mode or entries this copy may have changed.
     var openedDirectories: Set<RemotePath> = []
-    /// The first name of each file that has several.
-    var hardLinkTargets: [LocalFile.Identity: Item] = [:]
-    var pendingHardLinks: [(item: Item, first: Item)] = []
+    /// The names of each file that has several.
+    var linkedNames: [LocalFile.Identity: [Item]] = [:]
+    var pendingHardLinks: [(first: Item, others: [Item])] = []
     /// Unchanged files that need another mode.
     var modeChanges: [(item: Item, info: FileInfo)] = []
     var presentFiles: PresentFiles
     /// The paths written so far; nil for a single source, which cannot cause conflicts.
     var written: Set<RemotePath>?
+
+    func isLinkedName(_ path: RemotePath) -> Bool {
+      self.written?.contains(path) == true && self.linkedNames.values.joined().contains { $0.remote == path }
+    }
+
+    mutating func keep(_ file: Item) {
+      if let present = file.present, !file.hasPresentMode { self.modeChanges.append((file, present)) }
+    }
   }
 
   /// Copies the local path of each pair to its path in the domain.
   package func run(_ pairs: [Pair]) async throws {
-    var deferredSteps = DeferredSteps(presentFiles: PresentFiles(self.client))
+    try await self.results.runUntilOutage(of: pairs.map(\.remote), self.client) { try await self.copy(pairs) }
+  }
+
+  private func copy(_ pairs: [Pair]) async throws {
+    var deferredSteps = DeferredSteps(presentFiles: PresentFiles(self.client, outages: self.results.outages))
     if pairs.count > 1 { deferredSteps.written = [] }
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
@@ -116,13 +132,13 @@ package struct UploadCopy: Sendable {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
         }
       }
+      for item in await self.planHardLinks(&deferredSteps) { try await self.start(item, &jobs, &group) }
       try await jobs.waitForAll(in: &group)
     }
     try await self.setAttributes(of: deferredSteps.modeChanges)
-    for (item, first) in deferredSteps.pendingHardLinks { try await self.link(item, to: first) }
-    let linked: Set<RemotePath> = Set(deferredSteps.pendingHardLinks.map(\.first.remote))
-    for item in deferredSteps.hardLinkTargets.values where item.isLinkedReadOnly {
-      if !item.isUnchanged || linked.contains(item.remote) { try await self.setAttributes(item) }
+    for (first, others) in deferredSteps.pendingHardLinks {
+      for item in others { try await self.link(item, to: first) }
+      if first.isLinkedReadOnly { try await self.setAttributes(first) }
     }
     // Deeper directories come first, because the mode of a directory may close it. The first source of a path counts.
     var paths: Set<RemotePath> = []
@@ -160,18 +176,17 @@ package struct UploadCopy: Sendable {
   private func describeTops(_ pairs: [Pair], _ presentFiles: inout PresentFiles) async throws -> [Item] {
     let items: [Item] = try await self.describe(pairs)
     guard self.skipsUnchanged else { return items }
-    async let found: [Result<Pair, any Error>] = self.performTogether(items) { copy, item in
+    let lookup: PresentFiles = presentFiles
+    async let found: [Result<Pair, any Error>] = items.concurrentResults { item in
       var pair: Pair = item.pair
-      let follows: Bool = item.description.kind != .symbolicLink && !copy.replacesByName(item)
-      let info: FileInfo? = try? await copy.client.stat(pair.remote.text, followsLink: follows)
-      let target: String? =
-        info?.type == .symbolicLink ? try? await copy.client.readSymbolicLink(pair.remote.text) : nil
-      pair.present = PresentFile(info, target: target)
+      let follows: Bool = item.description.kind != .symbolicLink && !self.replacesByName(item)
+      pair.present = try await lookup.file(at: pair.remote, followsLink: follows)
       return pair
     }
     try await presentFiles.begin(
       with: items.filter { self.isRecursive && $0.description.kind == .directory }.map { ($0.local, $0.remote) })
-    return try await self.describe(found.map { try $0.get() })
+    for case .failure(let error) in await found { try self.results.reportError(error) }
+    return try await self.describe(found.compactMap { try? $0.get() })
   }
 
   /// Reports the pairs that cannot be described, and leaves them out.
@@ -228,42 +243,47 @@ package struct UploadCopy: Sendable {
   ) async throws {
     let (local, remote, description) = (item.local, item.remote, item.description)
     do {
-      if description.kind != .directory, deferredSteps.written?.insert(remote).inserted == false {
+      let isTaken: Bool =
+        description.kind == .directory
+        ? deferredSteps.isLinkedName(remote) : deferredSteps.written?.insert(remote).inserted == false
+      if isTaken {
         throw CommandFailure(
           "\(local): this was not copied, as it would overwrite \(remote), which was just written; copy it elsewhere"
         )
       }
       switch description.kind {
-      case .file:
-        if self.isRecursive, description.linkCount > 1 {
-          if let first = deferredSteps.hardLinkTargets[description.identity] {
-            if item.needsEntry(linkedTo: first) { deferredSteps.pendingHardLinks.append((item, first)) }
-            return
-          }
-          deferredSteps.hardLinkTargets[description.identity] = item
-        }
-        if item.isUnchanged, let present = item.present {
-          if !item.hasPresentMode { deferredSteps.modeChanges.append((item, present)) }
-          return
-        }
-        guard item.isSmallFile else { fallthrough }
-        try await jobs.add(item, byteCount: description.size, to: &group)
-      case .other where isTop:
-        try await jobs.add(to: &group) { try await self.copyFile(item) }
-      case .symbolicLink:
-        if item.isUnchanged { return }
-        try await jobs.add(item, byteCount: 0, to: &group)
+      case .file where self.isRecursive && description.linkCount > 1:
+        deferredSteps.linkedNames[description.identity, default: []].append(item)
+      case .file where item.isUnchanged:
+        deferredSteps.keep(item)
+      case .other where !isTop:
+        self.results.recordUncopied(.special(description.specialTypeName), of: local)
+      case .file, .symbolicLink, .other:
+        if !item.isUnchanged { try await self.start(item, &jobs, &group) }
       case .directory:
         guard self.isRecursive else { throw CommandFailure("\(local): this is a directory; use -r to copy it") }
         try await self.copyDirectory(item, &deferredSteps, &jobs, &group)
-      case .other:
-        return self.results.recordUncopied(.special(description.specialTypeName), of: local)
+        self.recordLosses(of: item)
       }
-      if self.keepsAttributes, description.owner != LocalFile.userID { self.results.recordUncopied(.owner, of: local) }
-      if item.hasExtendedAttributes { self.results.recordUncopied(.extendedAttributes, of: local) }
     } catch {
       try self.results.reportError(error)
     }
+  }
+
+  private func start(_ item: Item, _ jobs: inout CopyJobs<Item>, _ group: inout CopyJobs<Item>.Group) async throws {
+    if item.isSmallFile || item.description.kind == .symbolicLink {
+      try await jobs.add(item, byteCount: item.isSmallFile ? item.description.size : 0, to: &group)
+    } else {
+      try await jobs.add(to: &group) { try await self.copyFile(item) }
+    }
+    self.recordLosses(of: item)
+  }
+
+  private func recordLosses(of item: Item) {
+    if self.keepsAttributes, item.description.owner != LocalFile.userID {
+      self.results.recordUncopied(.owner, of: item.local)
+    }
+    if item.hasExtendedAttributes { self.results.recordUncopied(.extendedAttributes, of: item.local) }
   }
 
   private func copyDirectory(
@@ -288,10 +308,10 @@ package struct UploadCopy: Sendable {
           var pair: Pair = Pair(
             local: LocalPath.join(item.local, name), remote: item.remote.appending(name), isDestinationExplicit: false,
             directory: isNew ? info : nil)
-          pair.present = present[pair.remote]
+          (pair.present, pair.parent) = (present[pair.remote], item.remote)
           return pair
         })
-      if !isOpen, items.contains(where: { $0.needsEntry(linkedTo: nil) }) {
+      if !isOpen, items.contains(where: \.needsEntry) {
         _ = await self.open(info, for: item)
         isOpen = true
       }
@@ -299,12 +319,9 @@ package struct UploadCopy: Sendable {
         items[$0].description.kind == .directory && deferredSteps.written?.contains(items[$0].remote) != true
       }
       let creations = await self.performTogether(indices.map { items[$0] }) { try await $0.makeDirectory($1) }
+      for case .failure(let error) in creations { self.results.outages.notice(error) }
       for (index, creation) in zip(indices, creations) { items[index].creation = creation }
       for inside in items {
-        if !isOpen, inside.needsEntry(linkedTo: deferredSteps.hardLinkTargets[inside.description.identity]) {
-          _ = await self.open(info, for: item)
-          isOpen = true
-        }
         try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group)
       }
     }
@@ -345,6 +362,29 @@ package struct UploadCopy: Sendable {
 
   // MARK: Links
 
+  /// Decides about the files with several names, and opens their directories. Returns the names to copy.
+  private func planHardLinks(_ steps: inout DeferredSteps) async -> [Item] {
+    var copies: [Item] = []
+    for names in steps.linkedNames.values.sorted(by: { $0[0].local < $1[0].local }) {
+      let plan: HardLinkPlan = HardLinkPlan(names.map(\.nameState)) {
+        guard let first = names[$0].present else { return true }
+        return first.id.generation == names[$1].present?.id.generation && first.linkCount < Self.linkCountMax
+      }
+      var first: Item = names[plan.target]
+      first.isUnchanged = !plan.copiesTarget
+      for index in plan.kept { steps.keep(names[index]) }
+      if plan.copiesTarget { copies.append(first) } else if plan.links.isEmpty { continue }
+      steps.pendingHardLinks.append((first, plan.links.map { names[$0] }))
+    }
+    let changed: [Item] = copies + steps.pendingHardLinks.flatMap(\.others)
+    let closed: Set<RemotePath> = Set(changed.compactMap(\.pair.parent)).subtracting(steps.openedDirectories)
+    for page in steps.directories.filter({ closed.contains($0.item.remote) }).pages {
+      _ = await self.performTogether(page) { await $0.open($1.info, for: $1.item) }
+    }
+    steps.openedDirectories.formUnion(closed)
+    return copies
+  }
+
   private func makeSymbolicLink(_ item: Item, to target: String) async throws -> FileInfo {
     let (path, changes) = (item.remote.text, CopiedAttributes(item.description).symbolicLinkChanges)
     do {
@@ -374,28 +414,26 @@ package struct UploadCopy: Sendable {
       if first.isUnchanged, first.isLinkedReadOnly {
         try await self.client.setAttributes(existing, AttributeChanges(mode: self.mode(of: first)), followsLink: false)
       }
-      let info = try await self.makeOrReplaceLink(item.remote) { try await self.client.makeLink($0, to: existing) }
+      let info: FileInfo
+      do {
+        info = try await self.client.makeLink(item.remote.text, to: existing)
+      } catch let error as BlocktreeError where error.reason == .alreadyExists && !first.isUnchanged {
+        info = try await self.client.makeAndRename(item.remote) {
+          try await self.client.makeLink($0.text, to: existing)
+        }
+      }
       self.progress.addFile()
       self.results.add(local: item.local, remote: item.remote.text, info)
     } catch is CancellationError {
       throw CancellationError()
+    } catch let error where OutageWatch.isOutage(error) {
+      try self.results.reportError(PathFailure(path: item.remote.text, error: error))
     } catch {
       // This fails if the names are in different clusters, the file has too many names, or its copy has failed.
       self.results.recordUncopied(.hardLink, of: item.local)
       if item.isUnchanged, item.hasPresentMode { return }
       try await self.copyFile(item)
       if item.isLinkedReadOnly { try await self.setAttributes(item) }
-    }
-  }
-
-  /// Makes a file under a name, replacing an existing one.
-  private func makeOrReplaceLink(
-    _ path: RemotePath, _ make: (String) async throws -> FileInfo
-  ) async throws -> FileInfo {
-    do {
-      return try await make(path.text)
-    } catch let error as BlocktreeError where error.reason == .alreadyExists {
-      return try await self.client.makeAndRename(path) { try await make($0.text) }
     }
   }
 

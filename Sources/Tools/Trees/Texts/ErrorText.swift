@@ -197,8 +197,8 @@ package enum ErrorText {
     let message = error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     return switch error.code {
     case .deadlineExceeded:
-      "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; a change may have been made all "
-        + "the same; see --timeout, and 'btrpc cluster status' for failed processes"
+      "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; if you asked for a change, "
+        + "it may have been made; see --timeout, and 'btrpc cluster status' for failed processes"
     case .unimplemented: "the process does not know this call; is it older than this program?"
     case .unavailable: "the process does not answer: \(message)\(details); try again"
     case .internalError, .unknown: "the process failed: \(message)\(details); see its log"
