@@ -76,8 +76,8 @@ struct AccessCommandTests {
       btrpc user remove /eve
       run --profile bob access $s; has '/eve (removed) read and write'; has '/ann read and write'
 
-      mkdir local && echo text > local/file
-      for round in 1 2; do btrpc --profile ann put -r local/. $s; done
+      mkdir local
+      for round in 1 2; do echo $round > local/file; btrpc --profile ann put -r local/. $s; done
       run --profile bob trash list; has $s/file
       run access "$(btrpc --json trash list $s | grep '"place"' | cut --delimiter='"' --fields=4)"
       has '/bob read share'; lacks write
