@@ -17,7 +17,8 @@ struct HistoryCheck {
   private var violationsOfAction: [String] {
     switch self.step.action {
     case .delete(let path, let withVersions):
-      let paths: [String] = [path] + (withVersions ? self.before.versions(of: path).map(\.path) : [])
+      let versions: [Snapshot.Entry] = withVersions ? self.before.versions(of: path) : []
+      let paths: [String] = [path] + versions.filter { !self.isProtectedByStickyBit($0) }.map(\.path)
       return paths.compactMap { self.after[$0] }.filter(\.isFile).map { "a permanent removal has left: \($0)" }
     case .changeRights(let path, .revoke(let user)):
       guard let id = self.after[self.after.resolved(path)]?.id else { return [] }
@@ -25,6 +26,14 @@ struct HistoryCheck {
         .map { "a revoked key still opens a version: \($0)" }
     default: return []
     }
+  }
+
+  /// Such a version is closed to the user, so it stays behind.
+  private func isProtectedByStickyBit(_ version: Snapshot.Entry) -> Bool {
+    guard let directory = self.before[version.directory]?.rights, directory.mode.rawValue & 0o1000 != 0 else {
+      return false
+    }
+    return ![directory.owner, version.rights.owner].contains(self.step.user)
   }
 
   private func violation(of version: Snapshot.Entry) -> String? {
