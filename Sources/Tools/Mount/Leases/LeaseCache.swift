@@ -126,7 +126,7 @@ struct LeaseCache: Sendable {
   /// The directory whose lease covers the description of a file, even if that has expired.
   func directory(describing file: FileID) -> FileID? { self.descriptions[file]?.directory }
 
-  /// Whether this mount has just changed a file. The next change would have to wait for the kernel's copy.
+  /// Whether this mount has just changed a file. A copy in the kernel would delay the next change.
   func isChanging(_ file: FileID, at now: Instant) -> Bool {
     self.ownChangeTimes[file].map { now - $0 < Self.pauseAfterOwnChange } ?? false
   }
