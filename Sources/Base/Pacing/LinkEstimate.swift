@@ -16,6 +16,8 @@ package struct LinkEstimate: Hashable, Sendable {
   private static let longRoundTripMin: UInt64 = 10_000_000
   /// A smaller window is not divided: more records and tree nodes would cost more than the pauses do.
   private static let dividedWindowByteCountMin: Int = 512 << 10
+  /// A long link that was idle for this time may be shared or throttled now.
+  private static let pauseMin: UInt64 = 100_000_000
   /// After this time without a transfer, the link may have become slower.
   private static let fastWindowLifetime: UInt64 = 2_000_000_000
   private static let slowWindowLifetime: UInt64 = 60_000_000_000
@@ -70,6 +72,17 @@ package struct LinkEstimate: Hashable, Sendable {
   /// The size for consecutive transfers. On a long link, two of them fit into the window even if it shrinks a little.
   package func transferByteCount(within window: Int) -> Int {
     self.isLong ? min(window, max(window / 5 * 2, Self.dividedWindowByteCountMin)) : window
+  }
+
+  /// Records that nothing was in flight since the last transfer.
+  ///
+  /// After a pause, a small transfer tests a long link first. TCP would send the whole former window at once, and the
+  /// router of a line that has become slow would drop most of it.
+  package mutating func recordIdleness(until now: UInt64) {
+    guard now >= self.lastTransferAt + Self.pauseMin, self.roundTrips.latest ?? 0 >= Self.longRoundTripMin else {
+      return
+    }
+    self.measuredWindow = self.measuredWindow.map { min($0, Self.dividedWindowByteCountMin) }
   }
 
   /// Records a completed transfer.

@@ -23,7 +23,13 @@ package final class Pacer: Sendable {
         || self.inFlightByteCount + byteCount <= self.link.windowByteCount(at: now)
     }
 
+    mutating func windowByteCount(at now: UInt64) -> Int {
+      self.noteIdleness(at: now)
+      return self.link.windowByteCount(at: now)
+    }
+
     mutating func begin(_ byteCount: Int, at now: UInt64) -> Transfer {
+      self.noteIdleness(at: now)
       defer { self.inFlightByteCount += byteCount }
       return Transfer(byteCount: byteCount, byteCountAhead: self.inFlightByteCount, start: now)
     }
@@ -33,6 +39,10 @@ package final class Pacer: Sendable {
         self.waiters.removeFirst()
         first.continuation.resume(returning: self.begin(first.byteCount, at: now))
       }
+    }
+
+    private mutating func noteIdleness(at now: UInt64) {
+      if self.inFlightByteCount == 0 { self.link.recordIdleness(until: now) }
     }
   }
 
@@ -48,7 +58,7 @@ package final class Pacer: Sendable {
   }
 
   /// The bytes that may be in flight at present. No transfer should be larger.
-  package var windowByteCount: Int { self.state.withLock { $0.link.windowByteCount(at: self.now()) } }
+  package var windowByteCount: Int { self.state.withLock { $0.windowByteCount(at: self.now()) } }
 
   package func setRoundTrips(_ roundTrips: RoundTrips) { self.state.withLock { $0.link.roundTrips = roundTrips } }
 

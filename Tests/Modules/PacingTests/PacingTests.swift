@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Pacing
+import Synchronization
 import Testing
 
 @Suite("Estimates of links")
@@ -66,6 +67,27 @@ struct PacingTests {
     #expect(link.silenceAllowance == 6000 * Self.millisecond)
     answer(800, after: 1)
     #expect(link.silenceAllowance == 4 * Self.millisecond)
+  }
+
+  @Test("After a short pause, a small transfer tests a long link, but not a local one", arguments: [1, 40])
+  func pause(roundTrip: UInt64) {
+    let now = Atomic<UInt64>(0)
+    let pacer = Pacer { now.load(ordering: .relaxed) }
+    func wait(_ milliseconds: UInt64) { now.add(milliseconds * Self.millisecond, ordering: .relaxed) }
+    var roundTrips = RoundTrips()
+    roundTrips.record(sentAt: 0, at: roundTrip * Self.millisecond)
+    pacer.setRoundTrips(roundTrips)
+    for _ in 0..<6 {
+      let window = pacer.windowByteCount
+      let transfer = pacer.begin(window)
+      wait(150)
+      #expect(pacer.windowByteCount == window)
+      pacer.end(transfer, wasDelivered: true)
+      wait(20)
+    }
+    #expect(pacer.windowByteCount == 64 << 20)
+    wait(150)
+    #expect(pacer.windowByteCount == (roundTrip == 1 ? 64 << 20 : 512 << 10))
   }
 
   @Test("Transfers share the window, and a failed one returns its part without growth")
