@@ -25,7 +25,7 @@ MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
 FORMATTED := Package.swift Sources Tests
 
-# Must have the same value as in `scripts/swift`, which explains it.
+# Must have the same value as in `scripts/compiler/prepare`, which explains it.
 export SWIFT_DETERMINISTIC_HASHING := 1
 # For tests that run Python and buf.
 export BLOCKTREE_PYTHON := $(CURDIR)/.build/python/bin/python
