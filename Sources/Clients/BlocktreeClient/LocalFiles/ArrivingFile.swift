@@ -150,18 +150,6 @@ final class ArrivingFile: Sendable {
     try written.requireFirstWrite(self.resolvedDestination) { try self.replaceDestination(size, attributes) }
   }
 
-  /// Finishes the file after `write` has written its content and returned its size. Removes it after a failure.
-  func receive(_ info: FileInfo, write: () async throws -> UInt64) async throws -> FileInfo {
-    do {
-      let size = try await write()
-      try await LocalFile.onThread { try self.finish(size: size, CopiedAttributes(info)) }
-      return info
-    } catch {
-      self.removeTemporaryFile()
-      throw error
-    }
-  }
-
   /// Removes the temporary file. One without a name disappears when its descriptor is closed.
   func removeTemporaryFile() {
     if let temporaryNameIfNamed { UnfinishedFiles.discard(temporaryNameIfNamed) }

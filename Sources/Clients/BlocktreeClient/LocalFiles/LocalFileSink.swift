@@ -9,26 +9,18 @@ struct LocalFileSink {
   private static let batchByteCount = 1 << 20
 
   private let write: @Sendable (Data, _ offset: UInt64) throws -> Void
-  private let completionEventLoop: any EventLoop
+  private let completionEventLoop: (any EventLoop)?
   private var pieces: [Data] = []
   private var bufferedByteCount = 0
   /// Number of bytes passed on before the current pieces.
   private var offset: UInt64 = 0
   private var currentWrite: EventLoopFuture<Void>?
 
-  init(file: ArrivingFile, on eventLoop: any EventLoop) {
-    self.write = { try file.write($0, at: $1) }
+  /// - Parameter eventLoop: nil to buffer nothing, and to wait for each write.
+  init(on eventLoop: (any EventLoop)?, write: @escaping @Sendable (Data, _ offset: UInt64) throws -> Void) {
+    self.write = write
     self.completionEventLoop = eventLoop
   }
-
-  /// Writes at the descriptor's own position.
-  init(descriptor: LocalDescriptor, on eventLoop: any EventLoop) {
-    self.write = { data, _ in try LocalFile.write(descriptor.value, data) }
-    self.completionEventLoop = eventLoop
-  }
-
-  /// The number of bytes that may have been written.
-  var byteCount: UInt64 { self.offset + UInt64(self.bufferedByteCount) }
 
   /// Writes the parts that `next` returns, and waits until all data is written.
   ///
@@ -39,8 +31,10 @@ struct LocalFileSink {
     while let part = try await next() {
       self.pieces.append(part)
       self.bufferedByteCount += part.count
-      if self.bufferedByteCount >= Self.batchByteCount { try await self.writeBatch() }
-      progress?(self.byteCount)
+      if self.completionEventLoop == nil || self.bufferedByteCount >= Self.batchByteCount {
+        try await self.writeBatch()
+      }
+      progress?(self.offset + UInt64(self.bufferedByteCount))
     }
     if !self.pieces.isEmpty { try await self.writeBatch() }
     try await self.currentWrite?.cancellableGet()
@@ -54,12 +48,14 @@ struct LocalFileSink {
     self.pieces = []
     self.offset += UInt64(self.bufferedByteCount)
     self.bufferedByteCount = 0
-    self.currentWrite = NIOThreadPool.singleton.runIfActive(eventLoop: self.completionEventLoop) {
+    let writePieces: @Sendable () throws -> Void = {
       var offset = start
       for piece in pieces {
         try write(piece, offset)
         offset += UInt64(piece.count)
       }
     }
+    guard let eventLoop = self.completionEventLoop else { return try await LocalFile.onThread(writePieces) }
+    self.currentWrite = NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop, writePieces)
   }
 }

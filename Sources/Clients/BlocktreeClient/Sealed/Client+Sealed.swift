@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FoundationEssentials
-internal import Transport
 internal import Trust
 
 /// A file that is read with the caller's own key. Its encrypted sectors come from the processes that store them, and
@@ -113,24 +112,27 @@ extension Client {
     _ path: String, from offset: UInt64 = 0, count: UInt64? = nil, toDescriptor descriptor: Int32,
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
-    try await self.downloadSealed(
-      path, from: offset, count: count, to: LocalDescriptor(descriptor, isOwned: false), progress)
+    try await self.downloadSealed(path, from: offset, count: count, to: .descriptor(descriptor), progress)
   }
 
   private func downloadSealed(
-    _ path: String, from offset: UInt64, count: UInt64?, to descriptor: LocalDescriptor,
+    _ path: String, from offset: UInt64, count: UInt64?, to target: DownloadTarget,
     _ progress: (@Sendable (UInt64) -> Void)?
   ) async throws -> FileInfo {
     for attempt in 1... {
-      let file = try await self.openSealed(path)
-      var sink = LocalFileSink(descriptor: descriptor, on: self.core.executor.eventLoop)
+      var mayRetry: Bool = target.canRestart
       do {
-        var parts = file.read(from: offset, count: count).makeAsyncIterator()
-        try await sink.writeAll(progress: progress) { try await parts.next().map { Data($0) } }
-        return file.info
+        let file = try await self.openSealed(path)
+        var parts = file.read(from: offset, count: count)
+        // Until the first part arrives, a stream can start again, too.
+        mayRetry = true
+        return try await target.receive(file.info, on: self.eventLoop, progress: progress) {
+          let part: [UInt8]? = try await parts.next()
+          mayRetry = target.canRestart
+          return part.map { Data($0) }
+        }
       } catch let error as BlocktreeError where error.reason == .conflict {
-        // Data that were already written cannot be taken back.
-        guard sink.byteCount == 0, attempt < Self.changingFileAttemptsMax else { throw error }
+        guard mayRetry, attempt < Self.changingFileAttemptsMax else { throw error }
         try await self.pauseBeforeRetry(after: attempt)
       }
     }
@@ -152,34 +154,8 @@ extension Client {
     _ path: String, toFile destination: String, _ copyOptions: LocalWriteOptions,
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
-    if let info = try await self.downloadToStream(
-      path, toFile: destination, copyOptions,
-      { try await self.downloadSealed(path, from: 0, count: nil, to: $0, progress) })
-    {
-      return info
-    }
-    for attempt in 1... {
-      do {
-        return try await self.downloadSealedOnce(path, toFile: destination, copyOptions, progress)
-      } catch let error as BlocktreeError where error.reason == .conflict {
-        guard attempt < Self.changingFileAttemptsMax else { throw error }
-        try await self.pauseBeforeRetry(after: attempt)
-      }
-    }
-    throw BlocktreeError.changedDuringRead(path)
-  }
-
-  private func downloadSealedOnce(
-    _ path: String, toFile destination: String, _ copyOptions: LocalWriteOptions,
-    _ progress: (@Sendable (UInt64) -> Void)?
-  ) async throws -> FileInfo {
-    let sealed = try await self.openSealed(path)
-    let file = try await LocalFile.onThread { try ArrivingFile(for: destination, copyOptions) }
-    var sink = LocalFileSink(file: file, on: self.core.executor.eventLoop)
-    var parts = sealed.read().makeAsyncIterator()
-    return try await file.receive(sealed.info) {
-      try await sink.writeAll(progress: progress) { try await parts.next().map { Data($0) } }
-    }
+    let target = try await DownloadTarget.at(destination, copyOptions) { _ = try await self.stat(path) }
+    return try await self.downloadSealed(path, from: 0, count: nil, to: target, progress)
   }
 }
 

@@ -13,27 +13,12 @@ extension BackupTree {
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
     let found = try await self.findFile(path)
-    let info = FileInfo(found.record)
-    let place = try await LocalFile.onThread {
-      try LocalFileDestination(destination, followsLinks: options.isDestinationExplicit)
-    }
-    if let stream = try await LocalFile.onThread({ try place.openStream() }) {
-      try await self.copy(found, progress) { part, _ in
-        do { try LocalFile.write(stream.value, part) } catch let error as BlocktreeError {
-          throw error.replacingPath(destination)
-        }
-      }
-      return info
-    }
-    let file = try await LocalFile.onThread { try ArrivingFile(for: destination, at: place, options) }
-    return try await file.receive(info) { try await self.copy(found, progress) { try file.write($0, at: $1) } }
+    return try await self.copy(found, to: DownloadTarget.at(destination, options), progress)
   }
 
   /// Copies a file to an open descriptor, which the caller still owns.
   package func download(_ path: TreePath, toDescriptor descriptor: Int32) async throws -> FileInfo {
-    let found = try await self.findFile(path)
-    try await self.copy(found, nil) { part, _ in try LocalFile.write(descriptor, part) }
-    return FileInfo(found.record)
+    try await self.copy(self.findFile(path), to: .descriptor(descriptor), nil)
   }
 
   private func findFile(_ path: TreePath) async throws -> FoundFile {
@@ -44,26 +29,18 @@ extension BackupTree {
     return found
   }
 
-  /// Passes the content of a file to `write`, on a thread that may block. Returns its size.
-  @discardableResult
+  /// Buffers nothing, so that a stream gets all parts before a damaged one.
   private func copy(
-    _ found: FoundFile, _ progress: (@Sendable (UInt64) -> Void)?,
-    to write: @escaping @Sendable (_ part: Data, _ offset: UInt64) throws -> Void
-  ) async throws -> UInt64 {
+    _ found: FoundFile, to target: DownloadTarget, _ progress: (@Sendable (UInt64) -> Void)?
+  ) async throws -> FileInfo {
+    let info = FileInfo(found.record)
     if found.type == .credential {
       // A credential is not encrypted.
-      let credential = Data(found.record.credential)
-      try await LocalFile.onThread { try write(credential, 0) }
-      return UInt64(credential.count)
+      var parts: [Data] = [Data(found.record.credential)]
+      return try await target.receive(info, on: nil, progress: nil) { parts.popLast() }
     }
-    var offset: UInt64 = 0
     let content = try self.content(of: found)
-    for try await part in SealedFileReader(content: content, path: found.path, rest: 0..<content.size) {
-      let (data, start) = (Data(part), offset)
-      try await LocalFile.onThread { try write(data, start) }
-      offset += UInt64(part.count)
-      progress?(offset)
-    }
-    return offset
+    var parts = SealedFileReader(content: content, path: found.path, rest: 0..<content.size)
+    return try await target.receive(info, on: nil, progress: progress) { try await parts.next().map { Data($0) } }
   }
 }
