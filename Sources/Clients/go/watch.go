@@ -92,8 +92,9 @@ type WatchOptions struct {
 // continues at any process that serves the path, and tries that until the context ends. If it cannot tell what has
 // changed meanwhile, it reports [NamesChanged] or [ChangesLost]. Some changes can be reported twice.
 //
-// The watch ends without an error when the path was removed or renamed, unless that happened while there was no
-// connection. To end it earlier, cancel the context. The options may be nil.
+// The watch ends without an error when a watched directory was removed or renamed, unless that happened while there
+// was no connection. A watch of a file continues after its removal, and reports when a file gets the path again. To end
+// a watch, cancel the context. The options may be nil.
 func (c *Client) Watch(ctx context.Context, path string, options *WatchOptions) *Watch {
 	watch := &Watch{client: c, ctx: ctx, path: path, pause: watchPauseMin}
 	if options != nil {
@@ -161,7 +162,7 @@ func (w *Watch) Position() []byte { return w.position }
 // Err returns the error that ended the watch, if there was one.
 func (w *Watch) Err() error { return w.err }
 
-// connect begins a watch after the last position, and returns its first report, or io.EOF if the path was removed.
+// connect begins a watch after the last position, and returns its first report, or io.EOF if the directory is gone.
 func (w *Watch) connect() (*blocktreev1.WatchResponse, error) {
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(w.ctx)

@@ -24,8 +24,9 @@ extension Client {
   /// changed meanwhile, it reports ``WatchEvent/Kind/names`` or ``WatchEvent/Kind/lost``. Some changes can be reported
   /// twice.
   ///
-  /// Returns when the path was removed or renamed. If that happened without a connection, throws an error with the
-  /// reason ``BlocktreeError/Reason/notFound``. To end the watch earlier, cancel the task.
+  /// Returns when a watched directory was removed or renamed. If that happened without a connection, throws an error
+  /// with the reason ``BlocktreeError/Reason/notFound``. A watch of a file continues after its removal, and reports
+  /// when a file gets the path again. To end a watch, cancel the task.
   ///
   /// - Parameters:
   ///   - path: the caller must be permitted to list the directory, or to know about the file.
