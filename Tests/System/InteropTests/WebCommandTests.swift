@@ -214,6 +214,16 @@ struct WebCommandTests {
     #expect(end.status == 1 && end.output == "600\n" && end.errors.contains("other users can read this file"), "\(end)")
   }
 
+  @Test("a password that cannot be written leaves no file that would stop the next start")
+  func unwrittenPassword() async throws {
+    let end = try await self.bash.run(
+      """
+      (trap '' XFSZ; ulimit -f 0; btrpc web --no-browser --password-file unwritten 2>&1 || true) | cat
+      test ! -e unwritten
+      """)
+    #expect(end.status == 0 && end.output.contains("unwritten: write failed"), "\(end)")
+  }
+
   @Test(
     "files, uploads, previews, changes, the domain and its people work in a browser", arguments: Workplace.shareInSoak)
   func browser(top: Workplace) async throws {

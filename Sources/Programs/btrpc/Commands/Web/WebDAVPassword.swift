@@ -3,6 +3,7 @@
 internal import Trees
 internal import BlocktreeClient
 internal import Foundation
+internal import Support
 internal import Web
 internal import Trust
 
@@ -11,18 +12,14 @@ enum WebDAVPassword {
   private static let byteCounts = 16...256
 
   static func loadOrCreate(in path: String) throws -> String {
-    func failure(_ action: String) -> CommandFailure {
-      CommandFailure("\(path): cannot be \(action): \(String(cString: strerror(errno)))")
+    func readFailure() -> CommandFailure {
+      CommandFailure("\(path): cannot be read: \(String(cString: strerror(errno)))")
     }
     let file = open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else {
-      guard errno == ENOENT else { throw failure("read") }
+      guard errno == ENOENT else { throw readFailure() }
       let password = Secret.password()
-      let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-      guard file >= 0 else { throw failure("made") }
-      defer { close(file) }
-      let bytes = Array((password + "\n").utf8)
-      guard write(file, bytes, bytes.count) == bytes.count else { throw failure("written") }
+      try DurableFile<CommandFailure>.write(Array((password + "\n").utf8), to: path, replaces: false)
       return password
     }
     defer { close(file) }
@@ -32,7 +29,7 @@ enum WebDAVPassword {
     }
     var bytes = [UInt8](repeating: 0, count: 4 << 10)
     let count = read(file, &bytes, bytes.count)
-    guard count >= 0 else { throw failure("read") }
+    guard count >= 0 else { throw readFailure() }
     let line = SavedText.normalized(Array(bytes.prefix(count))).prefix { $0 != UInt8(ascii: "\n") }
     guard Self.byteCounts.contains(line.count), let password = String(validating: line, as: UTF8.self) else {
       throw CommandFailure(
