@@ -48,6 +48,19 @@ package enum DurableFile<Failure: SystemCallFailure> {
     if syncsName { try Self.synchronize(directory: Self.split(path).parent) }
   }
 
+  /// Gives a filled directory its final name, durably. Replaces only an empty directory. If anything else has the name,
+  /// this throws, and removes `temporary`.
+  package static func publish(directory temporary: String, as path: String) throws(Failure) {
+    var isRenamed = false
+    defer { if !isRenamed { Self.removeTree(temporary) } }
+    try Self.synchronize(directory: temporary)
+    isRenamed = rename(Failure.systemPath(temporary), Failure.systemPath(path)) == 0
+    guard isRenamed else { throw .systemError("rename", path) }
+    try Self.synchronize(directory: Self.split(path).parent)
+  }
+
+  package static func exists(_ path: String) -> Bool { access(Failure.systemPath(path), F_OK) == 0 }
+
   /// Makes the names in a directory durable.
   package static func synchronize(directory path: String) throws(Failure) {
     let directory = open(Failure.systemPath(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -61,7 +74,7 @@ package enum DurableFile<Failure: SystemCallFailure> {
     var bytes: [UInt8] = []
     var buffer = [UInt8](repeating: 0, count: 16 << 10)
     while bytes.count <= limit {
-      let count = buffer.withUnsafeMutableBytes { read(file, $0.baseAddress, $0.count) }
+      let count = buffer.withUnsafeMutableBytes { Glibc.read(file, $0.baseAddress, $0.count) }
       if count < 0 && errno == EINTR { continue }
       guard count >= 0 else { throw .systemError("read", path) }
       if count == 0 { return bytes }

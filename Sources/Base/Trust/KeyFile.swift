@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
-internal import Support
+package import Support
 
 /// Why a key file could not be read or written.
 package enum KeyFileError: Error, Hashable, Sendable {
@@ -32,26 +32,26 @@ package enum KeyFile {
 
   /// - Parameter otherOwnerID: a further user id whose files are accepted, for the user who called `sudo`.
   package static func load(from path: String, orOf otherOwnerID: UInt32? = nil) throws(KeyFileError) -> PrincipalKeys {
-    // Non-blocking, because opening a pipe would wait for a writer.
-    let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-    guard file >= 0 else { throw .systemError("open", path) }
-    defer { close(file) }
-    // Check the open file, not its name, which could change in between.
-    var status = stat()
-    guard fstat(file, &status) == 0 else { throw .systemError("fstat", path) }
-    guard status.st_mode & S_IFMT == S_IFREG else { throw .notRegularFile }
-    guard status.st_uid == geteuid() || status.st_uid == otherOwnerID else { throw .foreignOwner }
-    let mode = UInt16(truncatingIfNeeded: status.st_mode) & 0o7777
-    guard mode & ~0o600 == 0 else { throw .tooOpen(mode: mode) }
-    guard status.st_size <= Self.byteCountMax else { throw .malformed }
-    guard let bytes = try DurableFile<KeyFileError>.readAll(file, path, limit: Self.byteCountMax),
-      let text = SavedText.decoded(bytes), let keys = try? PrincipalKeys(pemRepresentation: text)
+    let bytes = try DurableFile<KeyFileError>.read(path, limit: Self.byteCountMax) { file throws(KeyFileError) in
+      try DurableFile<KeyFileError>.privacyProblem(of: file, path, permittedBits: 0o600, otherOwnerID: otherOwnerID)
+    }
+    guard let text = SavedText.decoded(bytes), let keys = try? PrincipalKeys(pemRepresentation: text)
     else { throw .malformed }
     return keys
   }
 }
 
-extension KeyFileError: SystemCallFailure {
+extension KeyFileError: PrivateFileFailure {
+  package static func refusal(_ problem: PrivateFileProblem, _ path: String) -> KeyFileError {
+    switch problem {
+    case .missing: .notFound
+    case .notRegularFile: .notRegularFile
+    case .tooLarge: .malformed
+    case .foreignOwner: .foreignOwner
+    case .tooOpen(let mode): .tooOpen(mode: mode)
+    }
+  }
+
   package static func systemError(_ call: String, _ path: String) -> KeyFileError {
     switch errno {
     case ENOENT: .notFound

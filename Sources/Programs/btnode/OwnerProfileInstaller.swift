@@ -5,6 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 private import Glibc
 internal import Node
+internal import Support
 
 /// Moves the profile of a new domain's owner from the node's directory to the place where `btrpc` looks for it.
 struct OwnerProfileInstaller {
@@ -38,10 +39,7 @@ struct OwnerProfileInstaller {
       for name in try files.contentsOfDirectory(atPath: profile) where name.hasSuffix(".pem") || name.hasSuffix(".json")
       {
         let bytes = try Data(contentsOf: URL(filePath: "\(profile)/\(name)"))
-        guard files.createFile(atPath: "\(copy)/\(name)", contents: bytes, attributes: [.posixPermissions: 0o600])
-        else {
-          throw CocoaError(.fileWriteUnknown)
-        }
+        try DurableFile<NodeError>.write(Array(bytes), to: "\(copy)/\(name)", syncsName: false)
       }
     } catch {
       try? files.removeItem(atPath: copy)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
-internal import Support
+package import Support
 internal import Trust
 
 /// Files in a directory that only its owner may access.
@@ -11,39 +11,15 @@ internal import Trust
 enum PrivateFiles {
   private typealias Files = DurableFile<ProfileError>
 
-  static let byteCountMax = 1 << 20
-
   /// Requires a directory that belongs to this user and is closed to other users.
   static func requirePrivate(directory path: String) throws(ProfileError) {
-    let file = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard file >= 0 else { throw .systemError("open", path) }
-    defer { close(file) }
-    var status = stat()
-    guard fstat(file, &status) == 0 else { throw .systemError("fstat", path) }
-    guard status.st_uid == geteuid() else { throw ProfileError(path, .foreignOwner) }
-    let mode = UInt16(truncatingIfNeeded: status.st_mode) & 0o7777
-    guard mode & 0o077 == 0 else {
-      // Do not advise closing a directory that is not a profile: other users may need it.
-      let files = [Profile.FileName.description, Profile.FileName.key].map { "\(path)/\($0)" }
-      guard files.contains(where: Self.exists) else { throw ProfileError(files[0], .missing) }
-      throw ProfileError(path, .tooOpen(mode: mode))
-    }
+    try Files.requirePrivate(directory: path, markers: [Profile.FileName.description, Profile.FileName.key])
   }
 
-  static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
+  static func exists(_ path: String) -> Bool { Files.exists(path) }
 
   static func readText(_ path: String) throws(ProfileError) -> String {
-    // Open without blocking, because opening a pipe would wait for a writer.
-    let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-    guard file >= 0 else { throw .systemError("open", path) }
-    defer { close(file) }
-    var status = stat()
-    guard fstat(file, &status) == 0 else { throw .systemError("fstat", path) }
-    guard status.st_mode & S_IFMT == S_IFREG else { throw ProfileError(path, .wrongFileType) }
-    guard let bytes = try Files.readAll(file, path, limit: Self.byteCountMax) else {
-      throw ProfileError(path, .malformed("it is too large"))
-    }
-    guard let text = SavedText.decoded(bytes) else { throw ProfileError(path, .malformed("not UTF-8")) }
+    guard let text = SavedText.decoded(try Files.read(path)) else { throw ProfileError(path, .malformed("not UTF-8")) }
     return text
   }
 
@@ -54,16 +30,11 @@ enum PrivateFiles {
   ) throws(ProfileError) {
     let (parent, temporary) = (Files.split(path).parent, Files.temporaryPath(for: path))
     guard mkdir(temporary, 0o700) == 0 else { throw .systemError("mkdir", parent) }
-    do throws(ProfileError) {
-      try fill(temporary)
-      try Self.synchronizeDirectory(temporary)
-      // Replaces an empty directory. If anything else is there, this fails and changes nothing.
-      guard rename(temporary, path) == 0 else { throw .systemError("rename", path) }
-    } catch {
+    do throws(ProfileError) { try fill(temporary) } catch {
       Files.removeTree(temporary)
       throw error
     }
-    try Self.synchronizeDirectory(parent)
+    try Files.publish(directory: temporary, as: path)
   }
 
   /// Writes or replaces a file atomically. Makes the content durable, but not the name: synchronize the directory for
@@ -76,14 +47,7 @@ enum PrivateFiles {
   static func withLock<Result>(
     on directory: String, _ body: () throws(ProfileError) -> Result
   ) throws(ProfileError) -> Result {
-    let file = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard file >= 0 else { throw .systemError("open", directory) }
-    // Closing the file also releases the lock.
-    defer { close(file) }
-    while flock(file, LOCK_EX) != 0 {
-      guard errno == EINTR else { throw .systemError("flock", directory) }
-    }
-    return try body()
+    try Files.withLock(on: directory, body)
   }
 
   static func synchronizeDirectory(_ path: String) throws(ProfileError) { try Files.synchronize(directory: path) }
@@ -99,7 +63,17 @@ enum PrivateFiles {
   }
 }
 
-extension ProfileError: SystemCallFailure {
+extension ProfileError: PrivateFileFailure {
+  package static func refusal(_ problem: PrivateFileProblem, _ path: String) -> ProfileError {
+    switch problem {
+    case .missing: ProfileError(path, .missing)
+    case .notRegularFile: ProfileError(path, .wrongFileType)
+    case .tooLarge: ProfileError(path, .malformed("it is too large"))
+    case .foreignOwner: ProfileError(path, .foreignOwner)
+    case .tooOpen(let mode): ProfileError(path, .tooOpen(mode: mode))
+    }
+  }
+
   package static func systemError(_ call: String, _ path: String) -> ProfileError {
     switch errno {
     case ENOENT: ProfileError(path, .missing)

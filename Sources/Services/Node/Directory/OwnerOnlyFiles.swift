@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Glibc
-internal import Support
+package import Support
 internal import Trust
 
 /// Handles the private files and directories of a node. They are created with mode 0600 and 0700. `requirePrivate`
@@ -9,31 +9,14 @@ internal import Trust
 typealias OwnerOnlyFiles = DurableFile<NodeError>
 
 extension OwnerOnlyFiles {
-  static var defaultByteCountMax: Int { 1 << 20 }
-
-  static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
-
   // MARK: Directories
 
   /// Throws unless this is a private directory of the present user.
   static func requirePrivate(directory path: String) throws(NodeError) {
-    let file = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard file >= 0 else { throw errno == ENOENT ? .notANode(path) : NodeError.systemError("open", path) }
-    defer { close(file) }
-    do throws(NodeError) { try Self.requirePrivate(own: file, path) } catch {
-      // If this is not a node's directory, do not advise the user to make it private: other users may need it.
-      if case .tooOpen = error, !Self.exists("\(path)/node.json") { throw .notANode(path) }
+    do throws(NodeError) { try Self.requirePrivate(directory: path, markers: ["node.json"]) } catch {
+      if case .missing = error { throw .notANode(path) }
       throw error
     }
-  }
-
-  /// Throws unless the open file is private and belongs to the present user.
-  private static func requirePrivate(own file: Int32, _ path: String) throws(NodeError) {
-    var status = stat()
-    guard fstat(file, &status) == 0 else { throw NodeError.systemError("fstat", path) }
-    guard status.st_uid == geteuid() else { throw .foreignOwner(path) }
-    let mode = UInt16(truncatingIfNeeded: status.st_mode) & 0o7777
-    guard mode & 0o077 == 0 else { throw .tooOpen(path, mode: mode) }
   }
 
   static func makeDirectory(_ path: String) throws(NodeError) {
@@ -59,15 +42,11 @@ extension OwnerOnlyFiles {
     let lock = try Self.makeLockedDirectory(temporary, for: path)
     defer { close(lock) }
     let result: Result
-    do {
-      result = try await fill(temporary)
-      try Self.synchronize(directory: temporary)
-      guard rename(temporary, path) == 0 else { throw NodeError.systemError("rename", path) }
-    } catch {
+    do { result = try await fill(temporary) } catch {
       Self.removeTree(temporary)
       throw error
     }
-    try Self.synchronize(directory: parent)
+    try Self.publish(directory: temporary, as: path)
     return result
   }
 
@@ -82,7 +61,7 @@ extension OwnerOnlyFiles {
       throw errno == ENOTDIR || errno == ELOOP ? .inTheWay(temporary) : NodeError.systemError("open", temporary)
     }
     do throws(NodeError) {
-      try Self.requirePrivate(own: lock, temporary)
+      if let problem = try Self.privacyProblem(of: lock, temporary) { throw .refusal(problem, temporary) }
       guard flock(lock, LOCK_EX | LOCK_NB) == 0 else { throw .beingMade(path) }
       for name in try Self.list(temporary) ?? [] { Self.removeTree("\(temporary)/\(name)") }
     } catch {
@@ -107,58 +86,36 @@ extension OwnerOnlyFiles {
 
   // MARK: Files
 
-  /// Runs `body` under an exclusive lock on a file, across threads and processes. `body` must be short.
-  static func withLock<Result>(
-    on path: String, _ body: () throws(NodeError) -> Result
-  ) throws(NodeError) -> Result {
-    let file = open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { throw errno == ENOENT ? .missing(path) : NodeError.systemError("open", path) }
-    // Closing the file also releases the lock.
-    defer { close(file) }
-    // Some network filesystems have no such locks. Go on without one there.
-    while flock(file, LOCK_EX) != 0, errno == EINTR {}
-    return try body()
-  }
-
-  /// - Parameter limit: the maximum size in bytes; a larger file is refused.
-  static func read(_ path: String, limit: Int = defaultByteCountMax) throws(NodeError) -> [UInt8] {
-    // Open without blocking: opening a pipe would wait for a writer.
-    let file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-    guard file >= 0 else { throw errno == ENOENT ? .missing(path) : NodeError.systemError("open", path) }
-    defer { close(file) }
-    var status = stat()
-    guard fstat(file, &status) == 0 else { throw NodeError.systemError("fstat", path) }
-    guard status.st_mode & S_IFMT == S_IFREG else { throw .malformed(path, why: "it is not a file") }
-    return try Self.readLimited(file, path, limit: limit)
-  }
-
-  static func readText(_ path: String) throws(NodeError) -> String {
-    guard let text = SavedText.decoded(try Self.read(path)) else {
-      throw .malformed(path, why: "it is not UTF-8")
-    }
-    return text
-  }
+  static func readText(_ path: String) throws(NodeError) -> String { try Self.decode(Self.read(path), from: path) }
 
   /// Reads standard input, or a file that may be a pipe.
   static func readArgument(_ path: String) throws(NodeError) -> String {
     let file = path == "-" ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw errno == ENOENT ? .missing(path) : NodeError.systemError("open", path) }
     defer { close(file) }
-    guard let text = SavedText.decoded(try Self.readLimited(file, path)) else {
-      throw .malformed(path, why: "it is not UTF-8")
+    guard let bytes = try Self.readAll(file, path, limit: Self.defaultByteCountMax) else {
+      throw .refusal(.tooLarge, path)
     }
-    return text
+    return try Self.decode(bytes, from: path)
   }
 
-  private static func readLimited(_ file: Int32, _ path: String, limit: Int = defaultByteCountMax) throws(NodeError)
-    -> [UInt8]
-  {
-    guard let bytes = try Self.readAll(file, path, limit: limit) else { throw .malformed(path, why: "it is too large") }
-    return bytes
+  private static func decode(_ bytes: [UInt8], from path: String) throws(NodeError) -> String {
+    guard let text = SavedText.decoded(bytes) else { throw .malformed(path, why: "it is not UTF-8") }
+    return text
   }
 }
 
-extension NodeError: SystemCallFailure {
+extension NodeError: PrivateFileFailure {
+  package static func refusal(_ problem: PrivateFileProblem, _ path: String) -> NodeError {
+    switch problem {
+    case .missing: .missing(path)
+    case .notRegularFile: .malformed(path, why: "it is not a file")
+    case .tooLarge: .malformed(path, why: "it is too large")
+    case .foreignOwner: .foreignOwner(path)
+    case .tooOpen(let mode): .tooOpen(path, mode: mode)
+    }
+  }
+
   package static func systemError(_ call: String, _ path: String) -> NodeError {
     let code = errno
     return .system(call: call, path: path, code: code, text: String(cString: strerror(code)))

@@ -196,7 +196,7 @@ struct StoredNodeState: Codable, Hashable, Sendable {
     in directory: NodeDirectory, _ change: (inout StoredNodeState) -> Void
   ) throws(NodeError) -> StoredNodeState {
     // Each change replaces `node.json`, so lock a file that stays.
-    try OwnerOnlyFiles.withLock(on: directory.key) { () throws(NodeError) in
+    try OwnerOnlyFiles.withLock(on: directory.key, isRequired: false) { () throws(NodeError) in
       let former = try StoredNodeState(readingFrom: directory.stateFile)
       var storedState = former
       change(&storedState)

@@ -6,6 +6,7 @@ internal import FoundationEssentials
 package import Logging
 internal import Resolver
 package import Sectors
+internal import Support
 package import Transport
 package import Trust
 

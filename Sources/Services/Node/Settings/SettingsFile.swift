@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Configuration
 internal import FoundationEssentials
+internal import Support
 internal import SystemPackage
 
 /// A JSON file with settings: `node.json`, or the file of `--config`.

@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 internal import FoundationEssentials
+internal import Support
 package import Transport
 package import Trust
 

@@ -5,6 +5,7 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 internal import NIOSSL
+internal import Support
 internal import Trust
 
 /// Posts JSON to a collector, with a new connection for each request: there is at most one a second, unless very much
