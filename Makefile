@@ -89,6 +89,8 @@ SOAK ?= 10
 .PHONY: soak
 soak: test-tools
 soak: ## Runs all tests in their long variants, random ones with SOAK=10 times as many seeds, clusters as often: hours.
+	scripts/generate --check
+	scripts/generate-go --check
 	scripts/build-tests
 	BLOCKTREE_SOAK=1 scripts/test
 	for round in $$(seq 2 $(SOAK)); do BLOCKTREE_SOAK=1 scripts/test '^(Cluster|Security)Tests\.'; done
@@ -282,12 +284,11 @@ check-format: ## Checks the format of all Swift code.
 
 .PHONY: check-go
 check-go: ## Checks the format of all Go code, and the Go client and programs with go vet.
-	@scripts/install-packages $(GO_PACKAGES) protobuf-compiler
+	@scripts/install-packages $(GO_PACKAGES)
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
 		[ -z "$$unformatted" ] || { echo "Run \`make format\`: $$unformatted" >&2; exit 1; }
 	scripts/go vet example.org/blocktree example.org/blocktree/examples/letter example.org/blocktree/examples/shout
-	Tests/System/Shop/generate
-	scripts/go vet ./Tests/System/Shop/... ./Tests/System/Clients/drivers/go ./scripts/grpcload
+	scripts/go vet ./Tests/System/Clients/drivers/go ./scripts/grpcload
 
 .PHONY: check-imports
 check-imports: ## Checks that modules import only what scripts/imports.txt allows them.
@@ -328,9 +329,8 @@ check-schema: ## Lints Schema and checks that it breaks no earlier version of it
 
 .PHONY: check-generated
 check-generated: ## Checks that the generated code is what Schema gives.
-	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler
-	scripts/generate --check
-	scripts/generate-go --check
+	@scripts/install-packages $(GO_PACKAGES) protobuf-compiler
+	scripts/check-generated
 
 .PHONY: clean
 clean: ## Removes all that was built.

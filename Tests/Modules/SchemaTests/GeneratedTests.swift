@@ -8,9 +8,30 @@ import Testing
 struct GeneratedTests {
   @Test("The generated sources match the schema")
   func isCurrent() async throws {
-    let digest = try await Program.succeed(Built.package.appending(path: "scripts/schema-digest").path(), [])
-    let recorded = try String(contentsOf: PackageFolder.generated.appending(path: "schema.sha256"), encoding: .utf8)
-    #expect(recorded == digest.output, "run `make generate`")
+    try await Program.succeed(Built.package.appending(path: "scripts/check-generated").path(), [])
+  }
+
+  @Test(
+    "The check names an input or a generated file that was edited",
+    arguments: [
+      "Schema/blocktree/v1/types.proto", "scripts/generate", "scripts/generate-go", "Generated/DescriptorSet.swift",
+      "Sources/Clients/go/blocktreev1/types.pb.go",
+    ])
+  func edited(path: String) async throws {
+    let package = try PackageCopy()
+    try package.append("\n", to: path)
+    try await package.expectCheckFails(naming: path)
+  }
+
+  @Test(
+    "The check names a generated file that was added or removed",
+    arguments: ["Generated/DescriptorSet.swift", "Sources/Clients/go/blocktreev1/types.pb.go"])
+  func addedOrRemoved(path: String) async throws {
+    let package = try PackageCopy()
+    try Data().write(to: package.url("\(path).new"))
+    try await package.expectCheckFails(naming: "\(path).new")
+    for name in [path, "\(path).new"] { try FileManager.default.removeItem(at: package.url(name)) }
+    try await package.expectCheckFails(naming: path)
   }
 }
 
@@ -47,6 +68,16 @@ struct GeneratedForBuildTests {
     #expect(try package.names(in: "output") == [])
   }
 
+  @Test("A build adds calls that it has not planned to the file with their messages")
+  func unplannedCalls() async throws {
+    let package = try PackageCopy()
+    let generator = "#!/bin/sh\ncd \"$2\" && echo messages > a.pb.swift && echo calls > a.grpc.swift\n"
+    try Data(generator.utf8).write(to: package.url("scripts/generate"))
+    let end = try await package.provide(["a.pb.swift"], hasProtoc: false)
+    #expect(end.status == 0 && end.errors.contains("make generate"), "\(end)")
+    #expect(try package.contents(of: "output/a.pb.swift") == Data("messages\ncalls\n".utf8))
+  }
+
   @Test("A build generates the messages and calls of a changed schema", .enabled(if: PackageCopy.hasGenerators))
   func generates() async throws {
     let package = try PackageCopy()
@@ -80,7 +111,7 @@ private struct PackageCopy {
     "bash", "cat", "cmp", "dirname", "env", "find", "mkdir", "mktemp", "rm", "sed", "sha256sum", "sort", "xargs",
   ]
 
-  /// Whether `make generate` or a check has built the generators.
+  /// Whether `make generate` or `make soak` has built the generators.
   static var hasGenerators: Bool {
     let generator = Built.package.appending(path: ".build/release/protoc-gen-grpc-swift-2")
     return FileManager.default.isExecutableFile(atPath: generator.path())
@@ -88,11 +119,11 @@ private struct PackageCopy {
 
   init() throws {
     self.folder = try Scratch()
-    for name in ["Schema", "Generated", "scripts", "Package.swift"] {
-      try FileManager.default.copyItem(at: Built.package.appending(path: name), to: self.url(name))
-    }
-    for name in [".build", "bin", "output"] {
+    for name in [".build", "bin", "output", "Sources/Clients/go"] {
       try FileManager.default.createDirectory(at: self.url(name), withIntermediateDirectories: true)
+    }
+    for name in ["Schema", "Generated", "scripts", "Package.swift", "Sources/Clients/go/blocktreev1"] {
+      try FileManager.default.copyItem(at: Built.package.appending(path: name), to: self.url(name))
     }
     for name in Self.programs {
       try FileManager.default.createSymbolicLink(
@@ -109,6 +140,11 @@ private struct PackageCopy {
     try await Program.run(
       self.url("scripts/provide-generated").path(), [self.url("output").path()] + names,
       environment: ["PATH": hasProtoc ? "/usr/bin:/bin" : self.url("bin").path()])
+  }
+
+  func expectCheckFails(naming path: String) async throws {
+    let end = try await Program.run(self.url("scripts/check-generated").path(), [])
+    #expect(end.status == 1 && end.errors.contains("/\(self.url(path).lastPathComponent)\n"), "\(end)")
   }
 
   func names(in folder: String) throws -> [String] {
