@@ -23,7 +23,7 @@ EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client pro
 UPKEEP_BENCH_PACKAGES := iproute2 python3 util-linux-extra
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
-FORMATTED := Package.swift Sources Tests
+FORMATTED := Package.swift Sources Tests scripts/benchmarks
 
 # Must have the same value as in `scripts/compiler/prepare`, which explains it.
 export SWIFT_DETERMINISTIC_HASHING := 1
@@ -37,6 +37,7 @@ help: ## Lists the targets.
 # Benchmarks use programs built like releases: without assertions, and depending only on the C library.
 SHIPPED := .build/shipped/release
 build-shipped := scripts/build-static .build/shipped
+build-btbench := BLOCKTREE_BENCHMARKS=1 $(build-shipped) btbench btnode btrpc
 
 .PHONY: demo
 demo: ## Builds what is missing and runs the tour, in a temporary directory.
@@ -65,6 +66,13 @@ test: ## Runs all tests, interoperability included; or those that FILTER names.
 	$(if $(FILTER),,scripts/check-api)
 	scripts/test $(if $(FILTER),'$(FILTER)')
 
+.PHONY: test-bench
+test-bench: ## Builds btbench, and tests that the benchmarks run.
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	@scripts/install-python
+	BLOCKTREE_BENCHMARKS=1 scripts/build-tests BenchmarkTests
+	scripts/test '^BenchmarkTests\.'
+
 .PHONY: test-mount
 test-mount: ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(MOUNT_TEST_PACKAGES)
@@ -91,7 +99,7 @@ soak: test-tools
 soak: ## Runs all tests in their long variants, random ones with SOAK=10 times as many seeds, clusters as often: hours.
 	scripts/generate --check
 	scripts/generate-go --check
-	scripts/build-tests
+	BLOCKTREE_BENCHMARKS=1 scripts/build-tests
 	BLOCKTREE_SOAK=1 scripts/test
 	for round in $$(seq 2 $(SOAK)); do BLOCKTREE_SOAK=1 scripts/test '^(Cluster|Security)Tests\.'; done
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(Actors|DiscoverySimulation|Filesystem|Inodes|Linearizability|Raft)Tests\.'
@@ -150,27 +158,27 @@ bench-calls: ## Builds for release, and measures one process beside grpc-go and 
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(BENCH_PACKAGES)
 	@scripts/install-program nginx nginx
 	@scripts/install-grpc
-	$(build-shipped) btbench btnode btrpc
+	$(build-btbench)
 	PATH=$(CURDIR)/.build/nginx/usr/sbin:$$PATH $(SHIPPED)/btbench --json .build/bench.json $(BENCH_OPTIONS)
 
 .PHONY: bench-cluster
 bench-cluster: ## Builds for release, and measures a cluster of three processes beside etcd.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(CLUSTER_BENCH_PACKAGES)
 	@scripts/install-etcd
-	$(build-shipped) btbench btnode btrpc
+	$(build-btbench)
 	$(SHIPPED)/btbench cluster --json .build/bench-cluster.json $(BENCH_OPTIONS)
 
 .PHONY: bench-messages
 bench-messages: ## Builds for release, and measures messages, beside NATS and Erlang.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(MESSAGE_BENCH_PACKAGES)
 	@scripts/install-peers
-	$(build-shipped) btbench btnode btrpc
+	$(build-btbench)
 	$(SHIPPED)/btbench messages --json .build/bench-messages.json $(BENCH_OPTIONS)
 
 .PHONY: bench-directories
 bench-directories: ## Builds for release, and measures a directory of a million names beside one of a thousand.
 	@scripts/install-packages $(SHIPPED_PACKAGES)
-	$(build-shipped) btbench btnode btrpc
+	$(build-btbench)
 	$(SHIPPED)/btbench directories --json .build/bench-directories.json $(BENCH_OPTIONS)
 
 .PHONY: bench-table

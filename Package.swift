@@ -175,13 +175,6 @@ package.targets += folder(
   "Sources/Programs",
   [
     program(
-      "btbench",
-      [
-        "BlocktreeClient", "BlocktreeSchema", "Inodes", "Node", "Signals", "Transport", "Trust", .argumentParser,
-        .grpcCore, .nioCore, .nioPosix, .protobuf,
-      ],
-      settings: directing),
-    program(
       "btnode",
       [
         "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Support", "Transport", "Trust",
@@ -439,7 +432,7 @@ package.targets += folder(
       "ClusterTests",
       [
         "BlocktreeClient", "BlocktreeSchema", "ClientDriver", "DaemonClusters", "EmbeddedClusters", "Filesystem",
-        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btbench", "btnode", "btrpc",
+        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btnode", "btrpc",
         .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
     // Clients in other languages, the programs themselves, and bad input, against a real node.
@@ -447,7 +440,7 @@ package.targets += folder(
       "InteropTests",
       [
         "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "TestSupport",
-        "Trust", "btbench", "btnode", "btrpc", "greeter", .protobuf,
+        "Trust", "btnode", "btrpc", "greeter", .protobuf,
       ], exclude: ["README.md", "c", "cpp", "go", "python"]),
     // A table of the permissions for each call, tested in one domain of whole nodes.
     tests(
@@ -457,6 +450,22 @@ package.targets += folder(
         "Node", "TestSupport", "Transport", "Trust", "btnode", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
   ])
+
+// The Makefile sets this where it needs `btbench`, because a build of the tests builds all programs.
+if Context.environment["BLOCKTREE_BENCHMARKS"] != nil {
+  package.targets += folder(
+    "scripts/benchmarks",
+    [
+      program(
+        "btbench",
+        [
+          "BlocktreeClient", "BlocktreeSchema", "Inodes", "Node", "Signals", "Transport", "Trust", .argumentParser,
+          .grpcCore, .nioCore, .nioPosix, .protobuf,
+        ],
+        settings: directing),
+      tests("BenchmarkTests", ["TestSupport", "btbench", "btnode", "btrpc"]),
+    ])
+}
 
 // `make test FILTER=TrustTests` sets this, because SwiftPM builds and links all test modules as one program.
 if let name = Context.environment["BLOCKTREE_TEST_MODULE"], !name.isEmpty {
