@@ -51,18 +51,21 @@ FILTER ?=
 # The test module that FILTER begins with, unless the pattern has alternatives.
 filtered-module = $(if $(findstring |,$(FILTER)),,$(filter $(notdir $(wildcard Tests/*/*Tests)),$(firstword $(subst ., ,$(FILTER)))))
 
+install-test-packages := scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
+# Unlike Debian's packages, these tools replace no file that the compiler reads, so a build can run meanwhile.
+install-test-tools := scripts/install-python && scripts/install-program prometheus promtool && \
+	scripts/install-conda grpcurl && scripts/install-conda rclone --resync-mode bisync --help
+
 .PHONY: test-tools
 test-tools:
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
-	@scripts/install-python
-	@scripts/install-program prometheus promtool
-	@scripts/install-conda grpcurl
-	@scripts/install-conda rclone --resync-mode bisync --help
+	@$(install-test-packages)
+	@$(install-test-tools)
 
+# The pipe carries nothing. It runs both sides in the foreground, and fails if either does.
 .PHONY: test
-test: test-tools
 test: ## Runs all tests, interoperability included; or those that FILTER names.
-	scripts/build-tests $(filtered-module)
+	@$(install-test-packages)
+	@($(install-test-tools)) >&2 | scripts/build-tests $(filtered-module)
 	$(if $(FILTER),,scripts/check-api)
 	scripts/test $(if $(FILTER),'$(FILTER)')
 
@@ -253,8 +256,14 @@ compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simul
 	@mkdir -p $(@D)
 	$(compile-simulator) -o $@ $<
 
+# The checks run side by side, so the tools that they share are installed first.
 .PHONY: lint
-lint: check-browser check-defects check-english check-format check-go check-imports check-lines check-links check-paths check-promises check-python check-schema check-generated ## Checks all that needs no tests.
+lint: ## Checks all that needs no tests.
+	@scripts/install-packages $(LINT_PACKAGES) $(GO_PACKAGES)
+	@scripts/install-python
+	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
+		check-browser check-defects check-english check-imports check-lines check-links check-paths check-promises
+	scripts/check-generated
 
 .PHONY: format
 format: ## Formats Swift, Go, Python and JavaScript code.
