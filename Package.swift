@@ -30,7 +30,6 @@ let testSettings =
 extension Target.Dependency {
   static let argumentParser = product(name: "ArgumentParser", package: "swift-argument-parser")
   static let asn1 = product(name: "SwiftASN1", package: "swift-asn1")
-  static let configuration = product(name: "Configuration", package: "swift-configuration")
   static let coreMetrics = product(name: "CoreMetrics", package: "swift-metrics")
   static let crypto = product(name: "Crypto", package: "swift-crypto")
   static let cryptoExtras = product(name: "CryptoExtras", package: "swift-crypto")
@@ -52,7 +51,6 @@ extension Target.Dependency {
   static let nioEmbedded = product(name: "NIOEmbedded", package: "swift-nio")
   static let nioTLS = product(name: "NIOTLS", package: "swift-nio")
   static let protobuf = product(name: "SwiftProtobuf", package: "swift-protobuf")
-  static let system = product(name: "SystemPackage", package: "swift-system")
   static let tracing = product(name: "Tracing", package: "swift-distributed-tracing")
   static let x509 = product(name: "X509", package: "swift-certificates")
 }
@@ -89,7 +87,6 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
     .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
     .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-    .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
     // `CSymmetric` uses its private headers, which a minor release may change.
     .package(url: "https://github.com/apple/swift-crypto", .upToNextMinor(from: "4.5.2")),
     .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
@@ -99,11 +96,11 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
     .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
     .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0"),
-    .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
     .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
     .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
     .package(url: "https://github.com/grpc/grpc-swift-protobuf", from: "2.4.1"),
-    .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1"),
+    // Its other default trait would compile swift-configuration.
+    .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
     .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
   ]
 )
@@ -113,6 +110,7 @@ package.targets += folder(
   [
     module("Actors", ["Support"]),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
+    module("JSONSyntax", []),
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("Support", []),
@@ -142,8 +140,8 @@ package.targets += folder(
     module(
       "BlocktreeClient",
       [
-        "BlocktreeSchema", "Inodes", "Links", "Resolver", "Routes", "Support", "Traces", "Transport", "Trust", .crypto,
-        .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "Support", "Traces", "Transport",
+        "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -178,15 +176,15 @@ package.targets += folder(
       "btnode",
       [
         "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Support", "Transport", "Trust",
-        .argumentParser, .configuration, .logging, .nioPosix, .protobuf,
+        .argumentParser, .logging, .nioPosix, .protobuf,
       ],
       settings: directing),
     program(
       "btrpc",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "Mount", "ProtobufJSON",
-        "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser, .grpcCore,
-        .grpcProtobuf, .nioPosix, .protobuf,
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "JSONSyntax", "Mount",
+        "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser,
+        .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -220,11 +218,10 @@ package.targets += folder(
     module(
       "Node",
       [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "Links", "Pacing", "Raft",
-        "Relay",
-        "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support", "Telemetry", "Traces",
-        "Transport", "Trust", .configuration, .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging, .nioCore,
-        .nioHTTP1, .nioPosix, .nioSSL, .protobuf, .system,
+        "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "JSONSyntax", "Links",
+        "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support",
+        "Telemetry", "Traces", "Transport", "Trust", .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging,
+        .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
       ], settings: directing),
     module(
       "Relay",
@@ -254,7 +251,8 @@ package.targets += folder(
   "Sources/Tools",
   [
     // Examines a domain: the doctor, people, and plans of backups.
-    module("Administration", ["BlocktreeClient", "BlocktreeSchema", "Trees", "Trust"], settings: directing),
+    module(
+      "Administration", ["BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"], settings: directing),
     // Embeds the scripts, styles and icons of Web in each build.
     .plugin(name: "AssetsPlugin", capability: .buildTool()),
     // The kernel's protocol for filesystems in user space.
@@ -262,7 +260,7 @@ package.targets += folder(
     // Mounts directories of a domain as folders.
     module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto], settings: directing),
     // JSON for protobuf messages whose types are known only at run time.
-    module("ProtobufJSON", [.protobuf], settings: directing),
+    module("ProtobufJSON", ["JSONSyntax", .protobuf], settings: directing),
     // Copies, moves, removes and walks trees of files.
     module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Pacing", "Trust"], settings: directing),
     // A page in the browser, and WebDAV.
@@ -283,7 +281,7 @@ package.targets += folder(
     tests(
       "ClientTests",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "Relay", "Routes",
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "JSONSyntax", "Relay", "Routes",
         "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc", .argumentParser, .crypto,
         .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
       ]),
@@ -314,11 +312,11 @@ package.targets += folder(
       [
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
         "Node", "Relay", "Routes", "SectorStore", "Sectors", "Telemetry", "TestClusters", "TestDomains", "TestSupport",
-        "Transport", "Trust", "btnode", "btrpc", .configuration, .grpcCore, .grpcProtobuf, .logging, .nioCore,
+        "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging, .nioCore,
         .nioPosix, .protobuf,
       ]),
     tests("PacingTests", ["Pacing"]),
-    tests("ProtobufJSONTests", ["ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
+    tests("ProtobufJSONTests", ["JSONSyntax", "ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
     tests("RaftTests", ["Raft"]),
     tests(
       "RelayTests",
@@ -403,7 +401,7 @@ package.targets += folder(
     // Clusters of whole nodes that run in the test's own process.
     module(
       "EmbeddedClusters",
-      ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .configuration, .logging],
+      ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .logging],
       settings: directing),
     // A program that the store's tests kill repeatedly.
     program(

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
-internal import Configuration
 internal import Foundation
 internal import Logging
 internal import Node
@@ -75,7 +74,7 @@ struct Run: AsyncParsableCommand {
     OpenFileLimit.raise()
     let directory = NodeDirectory(self.directoryOption.directory)
     let configuration = try await withUsageErrors(self.givenOptionsBySetting) {
-      try await NodeConfiguration(
+      try NodeConfiguration(
         flags: self.flags, environment: ProcessInfo.processInfo.environment, file: self.config, directory: directory)
     }
     let logger = Logger(label: "btnode") { _ in
@@ -115,12 +114,12 @@ struct Run: AsyncParsableCommand {
 
   private var flags: NodeConfiguration.Flags {
     var flags: NodeConfiguration.Flags = [:]
-    if let listen { flags["listen"] = .string(listen.description) }
-    if let logLevel { flags["log.level"] = .string(logLevel.rawValue) }
-    if let logFormat { flags["log.format"] = .string(logFormat.rawValue) }
-    if let grace { flags["shutdown.graceSeconds"] = .int(grace) }
-    if let threads { flags["threads"] = .int(threads) }
-    if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = .string(logBytesBeforeCheckpoint) }
+    if let listen { flags["listen"] = listen.description }
+    if let logLevel { flags["log.level"] = logLevel.rawValue }
+    if let logFormat { flags["log.format"] = logFormat.rawValue }
+    if let grace { flags["shutdown.graceSeconds"] = String(grace) }
+    if let threads { flags["threads"] = String(threads) }
+    if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = logBytesBeforeCheckpoint }
     return flags
   }
 }

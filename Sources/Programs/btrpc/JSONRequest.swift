@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Trees
-internal import BlocktreeClient
+internal import JSONSyntax
 internal import SwiftProtobuf
 
 /// Decodes a request that a user has written as JSON.

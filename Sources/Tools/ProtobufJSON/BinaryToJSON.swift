@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import JSONSyntax
 internal import SwiftProtobuf
 
 /// Converts a message from the binary format to one line of JSON, with fields in the order of their numbers.

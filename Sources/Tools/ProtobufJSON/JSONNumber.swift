@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import JSONSyntax
+
 /// A number in JSON's syntax. Integers never pass through floating point, so all 64 bits stay exact.
 struct JSONNumber {
   let text: String
@@ -13,16 +15,18 @@ struct JSONNumber {
   init?(_ bytes: ArraySlice<UInt8>) {
     var rest = bytes
     func takeDigits() -> ArraySlice<UInt8>? {
-      let digits = rest.take { $0 &- Self.zero < 10 }
+      let digits = rest.prefix { $0 &- Self.zero < 10 }
+      rest = rest[digits.endIndex...]
       return digits.isEmpty ? nil : digits
     }
-    self.isNegative = rest.skip("-")
+    func skip(_ character: Unicode.Scalar) -> Bool { rest.first == UInt8(ascii: character) && rest.popFirst() != nil }
+    self.isNegative = skip("-")
     guard let whole = takeDigits(), whole.count == 1 || whole.first != Self.zero,
-      let fraction = rest.skip(".") ? takeDigits() : []
+      let fraction = skip(".") ? takeDigits() : []
     else { return nil }
     var exponent = 0
-    if rest.skip("e") || rest.skip("E") {
-      let sign = !rest.skip("+") && rest.skip("-") ? -1 : 1
+    if skip("e") || skip("E") {
+      let sign = !skip("+") && skip("-") ? -1 : 1
       guard let digits = takeDigits() else { return nil }
       exponent = sign * Int(Int32(String(utf8: digits)) ?? .max)
     }

@@ -1,16 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import JSONSyntax
 internal import SwiftProtobuf
 
 /// Converts a message from JSON to the binary format. The parser's limit on depth bounds the recursion.
 package struct JSONToBinary {
   private let pool: DescriptorPool
 
-  /// - Throws: ``MappingError``, also for unknown fields.
+  /// - Throws: `JSONFault` for the syntax, or else ``MappingError``, also for unknown fields.
   package static func convert(_ json: [UInt8], as type: String, in pool: DescriptorPool) throws -> [UInt8] {
     let limit = MappingLimits.inputByteCountMax
     guard json.count <= limit else { throw MappingError.tooLarge(limit: limit) }
-    return try JSONToBinary(pool: pool).message(JSONParser.parse(json), as: type)
+    return try JSONToBinary(pool: pool).message(JSONParser.parse(json, depthMax: MappingLimits.depthMax), as: type)
   }
 
   private func message(_ json: JSONValue, as name: String) throws -> [UInt8] {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FoundationEssentials
+internal import JSONSyntax
 internal import SwiftProtobuf
 
 /// Converts numbers, booleans, strings and bytes.

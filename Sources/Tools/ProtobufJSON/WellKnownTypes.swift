@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import JSONSyntax
 internal import SwiftProtobuf
 
 /// The types of `google.protobuf` that have a JSON form of their own.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import BlocktreeClient
 import Foundation
+import JSONSyntax
 import TestSupport
 import Testing
 
@@ -23,10 +23,12 @@ struct JSONFaultTests {
       ("{\"a\": 01}", "line 1, column 8: a comma or } belongs here"),
       ("{\"a\": \"b\n\"}", "line 1, column 9: a double quote at the end of the text belongs here"),
       ("{\"a\": \"\\d\"}", "line 1, column 9: a backslash is written as \\\\"),
+      ("\u{feff}[\"\\ud800\"]", "line 1, column 9: a surrogate pair is incomplete"),
       ("[1, 2] 3", "line 1, column 8: unexpected text after the end"),
       ("", "line 1, column 1: the text ends too soon: a value belongs here; text must be in double quotes"),
     ]
     for (text, fault) in cases { #expect(JSONFault(in: Array(text.utf8))?.description == fault, "\(text)") }
+    #expect(JSONFault(in: [0x22, 0xe9, 0x22])?.problem == "this is not UTF-8; save the text as UTF-8")
   }
 
   @Test("An error is found exactly if Foundation cannot read the text")
@@ -49,6 +51,9 @@ struct JSONFaultTests {
       let isRead = (try? JSONSerialization.jsonObject(with: Data(text))) != nil
       counts[isRead ? 1 : 0] += 1
       #expect((JSONFault(in: text) == nil) == isRead, "\(String(decoding: text, as: UTF8.self))")
+      guard isRead else { continue }
+      let value = try JSONParser.parse(file: text)
+      #expect(try JSONParser.parse(Array(JSONEncoder().encode(value))) == value)
     }
     #expect(counts.allSatisfy { $0 > 100 })
   }
@@ -57,10 +62,10 @@ struct JSONFaultTests {
   func depth() {
     let depth = JSONFault.depthMax
     func nested(_ depth: Int) -> [UInt8] {
-      Array((String(repeating: "[", count: depth) + String(repeating: "]", count: depth)).utf8)
+      Array((String(repeating: "[", count: depth) + "1" + String(repeating: "]", count: depth)).utf8)
     }
     #expect(JSONFault(in: nested(depth)) == nil)
-    #expect(JSONFault(in: nested(depth + 1))?.problem == "this is nested too deep")
+    #expect(JSONFault(in: nested(depth + 1))?.problem == "this is nested more than 512 levels deep")
     #expect(JSONFault(in: Array(repeating: UInt8(ascii: "["), count: 1 << 20)) != nil)
   }
 }

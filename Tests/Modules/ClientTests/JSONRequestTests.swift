@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Trees
-import BlocktreeClient
 import BlocktreeSchema
+import JSONSyntax
 import TestSupport
 import Testing
 

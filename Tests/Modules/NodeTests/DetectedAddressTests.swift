@@ -88,7 +88,7 @@ struct DetectedAddressTests {
       ).storedState
       if let edit { state.advertise = [edit] }
       try state.write(to: directory.stateFile)
-      let detects = try await NodeConfiguration(
+      let detects = try NodeConfiguration(
         flags: [:], environment: variable.map { ["BLOCKTREE_ADVERTISE": $0] } ?? [:], file: nil, directory: directory
       ).detectsAddress
       for host in ["10.0.0.8", "10.0.0.9"] { state.follow(DetectedAddress(host: host)) }

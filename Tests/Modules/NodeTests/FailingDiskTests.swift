@@ -2,7 +2,6 @@
 
 import BlocktreeClient
 import BlocktreeSchema
-import Configuration
 import Foundation
 import GRPCCore
 import Logging
@@ -19,9 +18,9 @@ struct FailingDiskTests {
   func syncFails() async throws {
     let node = try await NodeUnderTest.initialized()
     let directory = NodeDirectory(node.directory)
-    let configuration = try await NodeConfiguration(
+    let configuration = try NodeConfiguration(
       // On a port of its own, because child processes of the test may inherit the socket and keep it open.
-      flags: ["listen": .string("127.0.0.1:0"), "shutdown.graceSeconds": .int(60)], environment: [:], file: nil,
+      flags: ["listen": "127.0.0.1:0", "shutdown.graceSeconds": "60"], environment: [:], file: nil,
       directory: directory)
     let files = FailingFiles()
     let lines = Notes<[String]>([])

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Configuration
 import Raft
 import Sectors
 import TestSupport
@@ -11,19 +10,19 @@ import Testing
 @Suite("The setting for read leases")
 struct LeaseSettingTests {
   @Test("Leases are used only if configured")
-  func setting() async throws {
+  func setting() throws {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
     try StoredNodeState(listen: "127.0.0.1:7001", advertise: []).write(to: directory.stateFile)
     let cases: [(String?, Bool)] = [(nil, false), ("false", false), ("true", true)]
     for (value, hasLeases) in cases {
       let environment = value.map { ["BLOCKTREE_CLUSTER_LEASES": $0] } ?? [:]
-      let configuration = try await NodeConfiguration(
+      let configuration = try NodeConfiguration(
         flags: [:], environment: environment, file: nil, directory: directory)
       #expect((configuration.timing.clockDriftBound != nil) == hasLeases)
     }
-    await #expect(throws: NodeError.self) {
-      try await NodeConfiguration(
+    #expect(throws: NodeError.self) {
+      try NodeConfiguration(
         flags: [:], environment: ["BLOCKTREE_CLUSTER_LEASES": "often"], file: nil, directory: directory)
     }
   }

@@ -92,7 +92,7 @@ struct MetricsTests {
     let node = try await NodeUnderTest.initialized()
     let directory = NodeDirectory(node.directory)
     func listen(_ text: String?) async throws -> ListenAddress? {
-      try await NodeConfiguration(
+      try NodeConfiguration(
         flags: [:], environment: text.map { ["BLOCKTREE_METRICS_LISTEN": $0] } ?? [:], file: nil, directory: directory
       ).metricsListen
     }

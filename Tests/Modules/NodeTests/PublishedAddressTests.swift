@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Configuration
 import EmbeddedClusters
 import TestSupport
 import Testing
@@ -14,7 +13,7 @@ struct PublishedAddressTests {
   private func published(
     described: String, advertised: [String], listen: String? = nil, advertise: [String]? = nil,
     listening: [String], edit: (inout StoredNodeState) -> Void = { _ in }
-  ) async throws -> [String] {
+  ) throws -> [String] {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
     var storedState = StoredNodeState(listen: described, advertise: advertised)
@@ -22,25 +21,25 @@ struct PublishedAddressTests {
     storedState.pairAddresses()
     try storedState.write(to: directory.stateFile)
     var flags: NodeConfiguration.Flags = [:]
-    if let listen { flags["listen"] = .string(listen) }
-    if let advertise { flags["advertise"] = .stringArray(advertise) }
-    let configuration = try await NodeConfiguration(flags: flags, environment: [:], file: nil, directory: directory)
+    if let listen { flags["listen"] = listen }
+    if let advertise { flags["advertise"] = advertise.joined(separator: ",") }
+    let configuration = try NodeConfiguration(flags: flags, environment: [:], file: nil, directory: directory)
     return try AddressPublisher.addressesToPublish(
       configuration, storedState, listening: listening.map { try NetworkAddress(parsing: $0) }
     ).map(\.description)
   }
 
   @Test("By default, the description's address is published")
-  func described() async throws {
-    let addresses = try await self.published(
+  func described() throws {
+    let addresses = try self.published(
       described: "0.0.0.0:7001", advertised: ["a.example.org:7001", "b.example.org:7001"],
       listening: ["0.0.0.0:7001"])
     #expect(addresses == ["a.example.org:7001", "b.example.org:7001"])
   }
 
   @Test("If only the listening address is set, that one is published")
-  func moved() async throws {
-    let addresses = try await self.published(
+  func moved() throws {
+    let addresses = try self.published(
       described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "127.0.0.2:0", listening: ["127.0.0.2:7002"])
     #expect(addresses == ["127.0.0.2:7002"])
   }
@@ -53,40 +52,40 @@ struct PublishedAddressTests {
       ("127.0.0.1:7001", "127.0.0.1:7009", "127.0.0.1:7002", "127.0.0.1:7009"),
       ("0.0.0.0:7001", "router.example.org:7001", "0.0.0.0:7002", "router.example.org:7001"),
     ])
-  func edited(former: String, advertised: String, listen: String, expected: String) async throws {
-    let addresses = try await self.published(described: former, advertised: [advertised], listening: [listen]) {
+  func edited(former: String, advertised: String, listen: String, expected: String) throws {
+    let addresses = try self.published(described: former, advertised: [advertised], listening: [listen]) {
       $0.listen = listen
     }
     #expect(addresses == [expected])
   }
 
   @Test("An address that was edited together with 'listen' is published as it is")
-  func bothEdited() async throws {
-    let addresses = try await self.published(
+  func bothEdited() throws {
+    let addresses = try self.published(
       described: "0.0.0.0:7001", advertised: ["127.0.0.1:7001"], listening: ["0.0.0.0:7002"]
     ) { ($0.listen, $0.advertise) = ("0.0.0.0:7002", ["127.0.0.5:7001"]) }
     #expect(addresses == ["127.0.0.5:7001"])
   }
 
   @Test("The setting for the published address has priority")
-  func setting() async throws {
-    let addresses = try await self.published(
+  func setting() throws {
+    let addresses = try self.published(
       described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "127.0.0.2:0",
       advertise: ["nas.example.org:443"], listening: ["127.0.0.2:7002"])
     #expect(addresses == ["nas.example.org:443"])
   }
 
   @Test("An explicitly described address stays, even if the process listens elsewhere")
-  func namedForOthers() async throws {
-    let addresses = try await self.published(
+  func namedForOthers() throws {
+    let addresses = try self.published(
       described: "127.0.0.1:7001", advertised: ["nas.example.org:443"], listen: "127.0.0.2:7002",
       listening: ["127.0.0.2:7002"])
     #expect(addresses == ["nas.example.org:443"])
   }
 
   @Test("A process that listens on all addresses publishes the machine's name")
-  func anyAddress() async throws {
-    let addresses = try await self.published(
+  func anyAddress() throws {
+    let addresses = try self.published(
       described: "127.0.0.1:7001", advertised: ["127.0.0.1:7001"], listen: "0.0.0.0:0", listening: ["0.0.0.0:7002"])
     #expect(addresses.count == 1)
     #expect(addresses.first?.hasSuffix(":7002") == true)

@@ -92,8 +92,8 @@ struct ScrubKeeperTests {
   func settings(_ setting: String) async throws {
     let node = try await NodeUnderTest.initialized()
     let parts = setting.split(separator: "=").map(String.init)
-    await #expect(throws: NodeError.self) {
-      try await NodeConfiguration(
+    #expect(throws: NodeError.self) {
+      try NodeConfiguration(
         flags: [:], environment: [parts[0]: parts[1]], file: nil, directory: NodeDirectory(node.directory))
     }
   }

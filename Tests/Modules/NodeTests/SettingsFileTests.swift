@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Configuration
 import Foundation
 import Logging
 import TestSupport
@@ -19,7 +18,7 @@ struct SettingsFileTests {
   }
 
   @Test("An invalid settings file prevents the start, and the error names the line or setting")
-  func faults() async throws {
+  func faults() throws {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
     try StoredNodeState(listen: "127.0.0.1:7001", advertise: []).write(to: directory.stateFile)
@@ -35,20 +34,20 @@ struct SettingsFileTests {
     ]
     for (text, message) in cases {
       try Data(text.utf8).write(to: URL(fileURLWithPath: file))
-      let error = await #expect(throws: NodeError.self) {
-        try await NodeConfiguration(flags: [:], environment: [:], file: file, directory: directory)
+      let error = #expect(throws: NodeError.self) {
+        try NodeConfiguration(flags: [:], environment: [:], file: file, directory: directory)
       }
       #expect(error.map { Self.short("\($0)", file) } == message)
     }
     let missing = "\(scratch.path)/none.json"
-    let error = await #expect(throws: NodeError.self) {
-      try await NodeConfiguration(flags: [:], environment: [:], file: missing, directory: directory)
+    let error = #expect(throws: NodeError.self) {
+      try NodeConfiguration(flags: [:], environment: [:], file: missing, directory: directory)
     }
     #expect(error.map { "\($0)" } == "\(missing) is missing")
   }
 
   @Test("Unknown settings are reported with the nearest name, and the known ones apply")
-  func unknown() async throws {
+  func unknown() throws {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
     let file = "\(scratch.path)/settings.json"
@@ -58,7 +57,7 @@ struct SettingsFileTests {
       .write(to: URL(fileURLWithPath: file))
     let names = ["STORE_CHECKPOINT_BYTES", "LOGLEVEL", "PROFILE", "PATH", "LOCK_TOKEN", "SENDER", "SEED"]
     let environment = Dictionary(uniqueKeysWithValues: names.map { ("BLOCKTREE_" + $0, "2M") })
-    let configuration = try await NodeConfiguration(
+    let configuration = try NodeConfiguration(
       flags: [:], environment: environment, file: file, directory: directory)
     #expect(
       configuration.unknownSettings.map { "\($0.name) \($0.nearest)" } == [
@@ -86,12 +85,12 @@ struct SettingsFileTests {
   }
 
   @Test("Settings in a node description stay when the process changes the rest")
-  func keptSettings() async throws {
+  func keptSettings() throws {
     let scratch = try Scratch()
     let directory = NodeDirectory(scratch.path)
     let text = """
       {
-        "version": 1, "listen": "127.0.0.1:7001", "advertise": [], "generation": 3, "threads": 2,
+        "version": 1, "listen": "127.0.0.1:7001", "advertise": [], "generation": 3, "threads": 5, "threads": 2,
         "dns": {"name": "example.org", "servers": "127.0.0.1:53"},
         "traces": {"endpoint": "http://127.0.0.1:4318", "ratio": 0.5, "paths": true}
       }
@@ -103,7 +102,7 @@ struct SettingsFileTests {
     storedState.listen = "127.0.0.1:7002"
     try storedState.write(to: directory.stateFile)
     #expect(try StoredNodeState(readingFrom: directory.stateFile) == storedState)
-    let configuration = try await NodeConfiguration(flags: [:], environment: [:], file: nil, directory: directory)
+    let configuration = try NodeConfiguration(flags: [:], environment: [:], file: nil, directory: directory)
     #expect("\(configuration.listen)" == "127.0.0.1:7002")
     #expect(configuration.eventLoopCount == 2)
     #expect(configuration.domainName != nil && configuration.nameServers.count == 1)

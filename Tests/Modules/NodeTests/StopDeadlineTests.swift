@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
-import Configuration
 import Foundation
 import Logging
 import TestSupport
@@ -20,9 +19,9 @@ struct StopDeadlineTests {
   func waitingChange() async throws {
     let node = try await NodeUnderTest.initialized()
     let directory = NodeDirectory(node.directory)
-    let configuration = try await NodeConfiguration(
+    let configuration = try NodeConfiguration(
       // On a port of its own, because child processes of the test may inherit the socket and keep it open.
-      flags: ["listen": .string("127.0.0.1:0"), "shutdown.graceSeconds": .int(0)], environment: [:], file: nil,
+      flags: ["listen": "127.0.0.1:0", "shutdown.graceSeconds": "0"], environment: [:], file: nil,
       directory: directory)
     let logger = Logger(label: "test") { [lines] _ in
       LineLogHandler(level: .info, format: .json) { bytes in

@@ -9,7 +9,7 @@ import Testing
 struct TraceSettingsTests {
   private func configuration(_ environment: [String: String]) async throws -> NodeConfiguration {
     let node = try await NodeUnderTest.initialized()
-    return try await NodeConfiguration(
+    return try NodeConfiguration(
       flags: [:], environment: environment, file: nil, directory: NodeDirectory(node.directory))
   }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Foundation
+internal import JSONSyntax
 @testable internal import ProtobufJSON
 internal import SwiftProtobuf
 internal import TestSupport
@@ -66,7 +67,7 @@ internal import Testing
     ]
     for (json, expected) in cases { #expect(self.problem { try self.pool.binary(json) }.hasPrefix(expected)) }
     for json in ["", "{} x", "[1,]", "01", "1.", #""\ud800""#, #""\u+041""#, "\"\n\""] {
-      #expect(self.problem { try self.pool.binary(json) }.hasPrefix("it is not valid JSON"))
+      #expect(throws: JSONFault.self) { try self.pool.binary(json) }
     }
     #expect(self.problem { try self.pool.json([0x8a, 1, 3, 0x62, 1, 0xff]) } == #""child.oneString" is not UTF-8"#)
   }
@@ -91,7 +92,8 @@ internal import Testing
     for bytes in [deeper, [UInt8](repeating: 0x0b, count: 100_000)] {
       #expect(self.problem { try self.pool.json(bytes) }.hasSuffix("100 levels deep"))
     }
-    #expect(self.problem { try self.pool.binary(String(repeating: "[", count: 100_000)) }.hasSuffix("levels deep"))
+    let fault = #expect(throws: JSONFault.self) { try self.pool.binary(String(repeating: "[", count: 100_000)) }
+    #expect(fault?.description == "line 1, column 102: this is nested more than 100 levels deep")
     #expect(self.problem { try self.pool.binary(String(repeating: " ", count: 17 << 20)) }.hasSuffix("16 MiB"))
     let file = Google_Protobuf_FileDescriptorProto.with { $0.package = String(repeating: "a", count: 513) }
     #expect(self.problem { try DescriptorPool([file]) }.hasSuffix("512 bytes"))

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Configuration
 import Foundation
 import Logging
 import Node
@@ -23,7 +22,7 @@ struct EmbeddedNode: Sendable {
   /// Starts the node. The caller must call ``stop()``.
   init(_ directory: NodeDirectory, environment: [String: String]) async throws {
     try await Self.waitUntilUnlocked(directory)
-    let configuration = try await NodeConfiguration(
+    let configuration = try NodeConfiguration(
       flags: [:], environment: environment, file: nil, directory: directory)
     let logger = Logger(label: "test") { [log = self.log] _ in
       LineLogHandler(level: .info, format: .text) { line in log.bytes.withLock { $0 += line } }

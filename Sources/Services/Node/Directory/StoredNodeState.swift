@@ -3,12 +3,13 @@
 internal import BlocktreeClient
 internal import FoundationEssentials
 internal import Inodes
+internal import JSONSyntax
 internal import Support
 internal import Trust
 
 /// The state that a node stores in `node.json`, and reads at its start. The same file may contain settings, which
 /// ``NodeConfiguration`` reads. They stay in the file when the state changes.
-struct StoredNodeState: Codable, Hashable, Sendable {
+struct StoredNodeState: Codable, Equatable, Sendable {
   static let currentVersion = 1
 
   /// A process that this one can contact first after its start.
@@ -148,9 +149,10 @@ struct StoredNodeState: Codable, Hashable, Sendable {
     }
     do {
       self = try decoder.decode(Self.self, from: data)
-      self.settings = try decoder.decode([String: JSONValue].self, from: data).filter {
-        CodingKeys(rawValue: $0.key) == nil
-      }
+      let members = try JSONParser.parse(file: Array(data)).membersByName ?? [:]
+      self.settings = members.filter { CodingKeys(rawValue: $0.key) == nil }
+      // Refuse numbers that are too large to be written back.
+      _ = try JSONEncoder().encode(self.settings)
     } catch {
       throw .malformed(path, why: JSONFault.explain(error, in: data))
     }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-package import Configuration
 internal import FoundationEssentials
 package import Logging
 internal import Resolver
@@ -64,95 +63,91 @@ package struct NodeConfiguration: Sendable {
   /// Settings without effect, for the log.
   package let unknownSettings: [UnknownSetting]
 
-  /// Settings from the command line, by name.
-  package typealias Flags = [String: ConfigContent]
+  /// Settings from the command line, by name. Values are written as in the environment.
+  package typealias Flags = [String: String]
 
   package init(
     flags: Flags, environment: [String: String], file: String?, directory: NodeDirectory
-  ) async throws(NodeError) {
+  ) throws(NodeError) {
     var files: [SettingsFile] = []
-    if let file { files.append(try await SettingsFile(file, hasState: false)) }
+    if let file { files.append(try SettingsFile(file, hasState: false)) }
     guard OwnerOnlyFiles.exists(directory.stateFile) else { throw .notANode(directory.path) }
-    files.append(try await SettingsFile(directory.stateFile, hasState: true))
+    files.append(try SettingsFile(directory.stateFile, hasState: true))
     self.unknownSettings = UnknownSetting.find(in: environment) + files.flatMap(\.unknownSettings)
-    let reader = Self.reader(flags: flags, environment: environment, files: files)
-    guard let listen = try await Self.text("listen", reader) else {
+    let reader = SettingsReader(flags: flags, environment: environment, files: files)
+    guard let listen = try reader.text("listen") else {
       throw .malformed(directory.stateFile, why: "it has no address to listen on")
     }
     guard let address = try? ListenAddress(parsing: listen) else {
       throw .setting("listen", expected: NetworkAddress.form)
     }
     self.listen = address
-    if let level = try await Self.text("log.level", reader) {
+    if let level = try reader.text("log.level") {
       guard let level = Logger.Level(rawValue: level) else {
         throw .setting("log.level", expected: Logger.Level.allCases.map(\.rawValue).joined(separator: ", "))
       }
       self.logLevel = level
     }
-    if let format = try await Self.text("log.format", reader) {
+    if let format = try reader.text("log.format") {
       guard let format = LogFormat(rawValue: format) else {
         throw .setting("log.format", expected: LogFormat.allCases.map(\.rawValue).joined(separator: ", "))
       }
       self.logFormat = format
     }
-    self.eventLoopCount = try await Self.number("threads", reader, in: 1...64) ?? self.eventLoopCount
-    if let seconds = try await Self.number("shutdown.graceSeconds", reader, in: 0...3_600) {
+    self.eventLoopCount = try reader.number("threads", in: 1...64) ?? self.eventLoopCount
+    if let seconds = try reader.number("shutdown.graceSeconds", in: 0...3_600) {
       self.gracePeriod = .seconds(seconds)
     }
     self.checkpointBytes =
-      try await Self.number("store.checkpointBytes", reader, in: (1 << 20)...(1 << 30)) ?? self.checkpointBytes
-    if let milliseconds = try await Self.number("cluster.heartbeatMilliseconds", reader, in: 5...10_000) {
+      try reader.number("store.checkpointBytes", in: (1 << 20)...(1 << 30)) ?? self.checkpointBytes
+    if let milliseconds = try reader.number("cluster.heartbeatMilliseconds", in: 5...10_000) {
       self.timing.heartbeatInterval = .milliseconds(milliseconds)
       self.timing.electionTimeout = .milliseconds(5 * milliseconds)...(.milliseconds(10 * milliseconds))
     }
-    if try await Self.flag("cluster.leases", reader) ?? false {
+    if try reader.flag("cluster.leases") ?? false {
       self.timing.clockDriftBound = ClusterTiming.unpausedClockDriftBound
     }
-    if let rate = try await Self.number("scrub.rateBytes", reader, in: 0...(1 << 40)) {
+    if let rate = try reader.number("scrub.rateBytes", in: 0...(1 << 40)) {
       self.scrub.rate = UInt64(rate)
     }
-    if let hours = try await Self.number("scrub.intervalHours", reader, in: 1...8_760) {
+    if let hours = try reader.number("scrub.intervalHours", in: 1...8_760) {
       self.scrub.interval = .seconds(hours * 3_600)
     }
-    try await self.readLimits(reader)
-    if let name = try await Self.text("dns.name", reader), !name.isEmpty {
+    try self.readLimits(reader)
+    if let name = try reader.text("dns.name"), !name.isEmpty {
       do { self.domainName = try DNSName(parsing: name) } catch {
         throw .setting("dns.name", expected: "a name such as example.org")
       }
     }
-    if let servers = try await Self.text("dns.servers", reader) {
+    if let servers = try reader.text("dns.servers") {
       do { self.nameServers = try ResolverConfiguration.commaSeparatedServers(parsing: servers) } catch {
         throw .setting("dns.servers", expected: "ADDRESS:PORT, separated by commas")
       }
     }
-    self.metricsListen = try await Self.metricsAddress(reader)
-    do { self.traces = try await TraceSettings(reader, environment: environment) } catch {
+    self.metricsListen = try Self.metricsAddress(reader)
+    do { self.traces = try TraceSettings(reader, environment: environment) } catch {
       // The node can serve without tracing, and the variable may be meant for other programs.
       guard case .setting(let name, _) = error, name.hasPrefix("OTEL_") else { throw error }
       self.traceSettingsError = error
     }
-    let overrides: ConfigReader = Self.reader(flags: flags, environment: environment, files: files.dropLast())
-    if await Self.asksForDetection(overrides, directory) {
+    let overrides = SettingsReader(flags: flags, environment: environment, files: files.dropLast())
+    if Self.asksForDetection(overrides, directory) {
       self.detectsAddress = self.listen.isWildcard
     } else {
-      self.advertise = try await Self.addresses("advertise", reader)
+      self.advertise = try reader.read("advertise", expected: "a list of \(NetworkAddress.form)") {
+        (value: SettingValue) -> [NetworkAddress]? in try? value.texts?.map { try NetworkAddress(parsing: $0) }
+      }
     }
   }
 
   /// - Parameter overrides: the settings without `node.json`.
-  private static func asksForDetection(_ overrides: ConfigReader, _ directory: NodeDirectory) async -> Bool {
-    do {
-      if let texts = try await overrides.fetchStringArray(forKey: Self.key("advertise")) {
-        return texts == DetectedAddress.setting
-      }
-      return try StoredNodeState(readingFrom: directory.stateFile).detectedAddress != nil
-    } catch {
-      // Reading the addresses or the state reports the error.
-      return false
-    }
+  private static func asksForDetection(_ overrides: SettingsReader, _ directory: NodeDirectory) -> Bool {
+    if let value = overrides["advertise"] { return value.texts == DetectedAddress.setting }
+    // The node reports an invalid state when it starts.
+    return (try? StoredNodeState(readingFrom: directory.stateFile))?.detectedAddress != nil
   }
 
-  private mutating func readLimits(_ reader: ConfigReader) async throws(NodeError) {
+  private mutating func readLimits(_ reader: SettingsReader) throws(NodeError) {
     let bounds: [(String, WritableKeyPath<TransportLimits, Int>, ClosedRange<Int>)] = [
       ("limits.connections", \.maxConnections, 1...65_536),
       ("limits.handshakes", \.maxConcurrentHandshakes, 1...65_536),
@@ -160,88 +155,23 @@ package struct NodeConfiguration: Sendable {
       ("limits.streamsPerConnection", \.maxConcurrentStreams, 1...65_536),
     ]
     for (name, field, range) in bounds {
-      if let number = try await Self.number(name, reader, in: range) { self.limits[keyPath: field] = number }
+      if let number = try reader.number(name, in: range) { self.limits[keyPath: field] = number }
     }
-    if let seconds = try await Self.number("limits.handshakeSeconds", reader, in: 1...600) {
+    if let seconds = try reader.number("limits.handshakeSeconds", in: 1...600) {
       self.limits.handshakeTimeout = .seconds(seconds)
     }
-    if let seconds = try await Self.number("limits.idleSeconds", reader, in: 1...86_400) {
+    if let seconds = try reader.number("limits.idleSeconds", in: 1...86_400) {
       self.limits.serverIdleTimeout = .seconds(seconds)
     }
     self.limits.drainTimeout = self.gracePeriod
   }
 
-  // MARK: Reading
-
-  private static func reader(flags: Flags, environment: [String: String], files: [SettingsFile]) -> ConfigReader {
-    var values: [AbsoluteConfigKey: ConfigValue] = [:]
-    for (name, content) in flags {
-      values[AbsoluteConfigKey(ConfigKey(name))] = ConfigValue(content, isSecret: false)
-    }
-    let providers: [any ConfigProvider] = [
-      InMemoryProvider(name: "flags", values: values),
-      EnvironmentVariablesProvider(environmentVariables: environment).prefixKeys(with: "blocktree"),
-    ]
-    return ConfigReader(providers: providers + files.map(\.provider))
-  }
-
-  private static func key(_ name: String) -> ConfigKey {
-    assert(UnknownSetting.knownNames.contains(name))
-    return ConfigKey(name)
-  }
-
-  static func text(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> String? {
-    do { return try await reader.fetchString(forKey: Self.key(name)) } catch {
-      throw .setting(name, expected: "text")
-    }
-  }
-
-  private static func number(
-    _ name: String, _ reader: ConfigReader, in range: ClosedRange<Int>
-  ) async throws(NodeError) -> Int? {
-    var number: Int?
-    do { number = try await reader.fetchInt(forKey: Self.key(name)) } catch {
-      guard name.hasSuffix("Bytes") else { throw .setting(name, expected: "a number") }
-      guard let text = try? await Self.text(name, reader), let size = ByteSize.parse(text) else {
-        throw .setting(name, expected: ByteSize.form)
-      }
-      number = Int(clamping: size)
-    }
-    guard let number else { return nil }
-    guard range.contains(number) else {
-      throw .setting(name, expected: "from \(range.lowerBound) to \(range.upperBound)")
-    }
-    return number
-  }
-
-  static func flag(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> Bool? {
-    do { return try await reader.fetchBool(forKey: Self.key(name)) } catch {
-      throw .setting(name, expected: "true or false")
-    }
-  }
-
-  private static func metricsAddress(_ reader: ConfigReader) async throws(NodeError) -> ListenAddress? {
+  private static func metricsAddress(_ reader: SettingsReader) throws(NodeError) -> ListenAddress? {
     let name = "metrics.listen"
-    guard let text = try await Self.text(name, reader), !text.isEmpty else { return nil }
+    guard let text = try reader.text(name), !text.isEmpty else { return nil }
     let address = text.contains(":") ? text : "127.0.0.1:\(text)"
     do { return try ListenAddress(parsing: address) } catch {
       throw .setting(name, expected: "\(NetworkAddress.form), or PORT")
     }
-  }
-
-  private static func addresses(_ name: String, _ reader: ConfigReader) async throws(NodeError) -> [NetworkAddress]? {
-    let texts: [String]?
-    do { texts = try await reader.fetchStringArray(forKey: Self.key(name)) } catch {
-      throw .setting(name, expected: "a list of \(NetworkAddress.form)")
-    }
-    guard let texts else { return nil }
-    var addresses: [NetworkAddress] = []
-    for text in texts {
-      guard let address = try? NetworkAddress(parsing: text) else {
-        throw .setting(name, expected: "a list of \(NetworkAddress.form)")
-      }
-      addresses.append(address)
-    }
-    return addresses
   }
 }

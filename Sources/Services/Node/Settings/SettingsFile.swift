@@ -1,43 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import BlocktreeClient
-internal import Configuration
-internal import FoundationEssentials
-internal import Support
-internal import SystemPackage
+internal import JSONSyntax
 
 /// A JSON file with settings: `node.json`, or the file of `--config`.
 struct SettingsFile {
-  let provider: FileProvider<JSONSnapshot>
-  let unknownSettings: [UnknownSetting]
+  /// The values except null, by names such as `log.level`.
+  private(set) var values: [String: JSONValue] = [:]
+  private let path: String
+  /// The names of the values that do not belong to the state.
+  private var settingNames: [String] = []
 
-  /// Longer names are cut in messages.
+  /// Longer names are cut. No setting has one.
   private static let nameByteCountMax: Int = 100
 
+  var unknownSettings: [UnknownSetting] { UnknownSetting.find(among: self.settingNames.sorted(), in: self.path) }
+
   /// - Parameter hasState: whether the file also holds a ``StoredNodeState``.
-  init(_ path: String, hasState: Bool) async throws(NodeError) {
-    // The provider would read a file of any size, and does not list its names.
+  init(_ path: String, hasState: Bool) throws(NodeError) {
+    self.path = path
     let bytes = try OwnerOnlyFiles.read(path)
-    let members = (try? JSONDecoder().decode([String: JSONValue].self, from: Data(bytes))) ?? [:]
-    let names = Self.names(in: members.filter { !hasState || !StoredNodeState.hasNoSettings(below: $0.key) })
-    self.unknownSettings = UnknownSetting.find(among: names.sorted(), in: path)
-    do { self.provider = try await FileProvider<JSONSnapshot>(filePath: FilePath(path)) } catch {
-      throw .malformed(path, why: JSONFault(in: bytes)?.description ?? Self.refusedValue(in: bytes))
+    let root: JSONValue
+    do { root = try JSONParser.parse(file: bytes) } catch { throw .malformed(path, why: error.description) }
+    guard let members = root.membersByName else { throw .malformed(path, why: "it is not a JSON object of settings") }
+    // In this order, `{"log": {"level": …}}` overrides `{"log.level": …}`.
+    for (key, value) in members.sorted(by: { $0.key > $1.key }) {
+      try self.add(value, as: key, isState: hasState && StoredNodeState.hasNoSettings(below: key))
     }
   }
 
-  private static func names(in members: [String: JSONValue], prefix: String = "") -> [String] {
-    members.flatMap { (key: String, value: JSONValue) -> [String] in
-      let name = String(decoding: (prefix + key).utf8.prefix(self.nameByteCountMax), as: UTF8.self)
-      guard case .object(let inner) = value else { return value == .null ? [] : [name] }
-      return self.names(in: inner, prefix: name + ".")
+  private mutating func add(_ value: JSONValue, as name: String, isState: Bool) throws(NodeError) {
+    let name = String(utf8: name.utf8.prefix(Self.nameByteCountMax))
+    if let members = value.membersByName {
+      for (key, value) in members { try self.add(value, as: "\(name).\(key)", isState: isState) }
+    } else if !value.isNull {
+      // A list holds only texts or only numbers.
+      let items = value.elements ?? [value]
+      let areTexts = items.first?.text != nil
+      if let index = items.firstIndex(where: {
+        areTexts ? $0.text == nil : SettingValue.json($0).real?.isFinite != true
+      }) {
+        let field = value.elements == nil ? name : "\(name).\(index)"
+        throw .malformed(self.path, why: "\"\(field)\" has an invalid value")
+      }
+      self.values[name] = value
+      if !isState { self.settingNames.append(name) }
     }
-  }
-
-  private static func refusedValue(in bytes: [UInt8]) -> String {
-    let field = JSONFault.refusedField(in: bytes) {
-      (try? JSONSnapshot(data: $0.span.bytes, providerName: "", parsingOptions: .default)) != nil
-    }
-    return field.isEmpty ? "it is not a JSON object of settings" : "\"\(field)\" has an invalid value"
   }
 }

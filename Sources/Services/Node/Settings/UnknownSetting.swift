@@ -41,7 +41,8 @@ package struct UnknownSetting: Hashable, Sendable {
     }
   }
 
-  private static func variable(_ name: String) -> String {
+  /// The name of a setting in the environment.
+  static func variable(_ name: String) -> String {
     self.variablePrefix + name.map { $0 == "." ? "_" : $0.isUppercase ? "_\($0)" : $0.uppercased() }.joined()
   }
 

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Configuration
 internal import Foundation
 
 /// The destination of traces, and their content.
@@ -64,20 +63,16 @@ package struct TraceSettings: Hashable, Sendable {
   ///
   /// - Throws: `NodeError.setting`. The name begins with `OTEL_` for a variable of OpenTelemetry, which may be meant
   ///   for other programs.
-  init?(_ reader: ConfigReader, environment: [String: String]) async throws(NodeError) {
+  init?(_ reader: SettingsReader, environment: [String: String]) throws(NodeError) {
     let variables = OpenTelemetryVariables(environment: environment)
-    let own = try await NodeConfiguration.text("traces.endpoint", reader)
+    let own = try reader.text("traces.endpoint")
     guard let collector = try Self.collector(own, variables) else { return nil }
     self.collector = collector
-    let ratio: Double?
-    do { ratio = try await reader.fetchDouble(forKey: "traces.ratio") } catch {
-      throw .setting("traces.ratio", expected: "a number from 0 to 1")
+    let ratio = try reader.read("traces.ratio", expected: "a number from 0 to 1") { (value: SettingValue) -> Double? in
+      value.real.flatMap { (0...1).contains($0) ? $0 : nil }
     }
-    if let ratio {
-      guard (0...1).contains(ratio) else { throw .setting("traces.ratio", expected: "a number from 0 to 1") }
-      self.samplingRatio = ratio
-    }
-    self.showsPaths = try await NodeConfiguration.flag("traces.paths", reader) ?? false
+    if let ratio { self.samplingRatio = ratio }
+    self.showsPaths = try reader.flag("traces.paths") ?? false
     self.readAttributes(variables)
     // If both name a collector, the variables describe another one, and its access key must not be sent to ours.
     if own == nil || Self.endpoint(variables) == nil { try self.readExporter(variables) }

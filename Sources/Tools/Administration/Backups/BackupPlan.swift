@@ -3,6 +3,7 @@
 internal import Trees
 package import BlocktreeClient
 internal import FoundationEssentials
+internal import JSONSyntax
 package import Trust
 
 /// A scheduled backup and its last results: one entry of `backups.json` in a profile.

@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import GRPCCore
+internal import JSONSyntax
 internal import ProtobufJSON
 internal import Trees
 
@@ -73,10 +74,11 @@ actor ExposedCall {
     guard let text = try await self.requests.next() else { return nil }
     self.requestCount += 1
     let (json, type) = (Array(text.utf8), self.method.requestType)
-    do { return try await self.schema.binary(json, as: type) } catch let error as MappingError {
+    do {
+      return try await self.schema.binary(json, as: type)
+    } catch let error where error is MappingError || error is JSONFault {
       let position = self.requestCount > 1 ? "request \(self.requestCount): " : ""
-      let problem = JSONFault(in: json, allowsLastComma: false)?.description ?? error.description
-      throw CommandFailure("\(position)the JSON does not fit \(type): \(problem)")
+      throw CommandFailure("\(position)the JSON does not fit \(type): \(error)")
     }
   }
 
