@@ -294,8 +294,8 @@ package.targets += folder(
     tests(
       "FilesystemTests",
       [
-        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "Pacing", "SectorStore", "Sectors", "TestClusters",
-        "TestDomains",
+        "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "Pacing", "SectorStore", "Sectors", "Support",
+        "TestClusters", "TestDomains",
         "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ]),
     tests("FUSETests", ["BlocktreeClient", "FUSE", "TestSupport", .nioCore, .nioPosix]),
@@ -311,8 +311,8 @@ package.targets += folder(
       "NodeTests",
       [
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
-        "Node", "Relay", "Routes", "SectorStore", "Sectors", "Telemetry", "TestClusters", "TestDomains", "TestSupport",
-        "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging, .nioCore,
+        "Node", "Relay", "Routes", "SectorStore", "Sectors", "Support", "Telemetry", "TestClusters", "TestDomains",
+        "TestSupport", "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging, .nioCore,
         .nioPosix, .protobuf,
       ]),
     tests("PacingTests", ["Pacing"]),
@@ -331,8 +331,9 @@ package.targets += folder(
     tests(
       "SectorsTests",
       [
-        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "TestClusters", "TestDomains", "TestSupport",
-        "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "Support", "TestClusters", "TestDomains",
+        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix,
+        .protobuf,
       ]),
     tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
     tests("SignalsTests", ["Signals"]),

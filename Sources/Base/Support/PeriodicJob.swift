@@ -11,16 +11,4 @@ package enum PeriodicJob {
       try? await ProcessWideTimer.next(every: interval)
     }
   }
-
-  /// Continues after a failure. Logs it, unless the previous round failed in the same way or the task is cancelled.
-  package static func run(every interval: Duration, _ body: () async throws -> Void, logFailure: (String) -> Void) async
-  {
-    var lastFailure: String?
-    await self.run(every: interval) { _ in
-      var failure: String?
-      do { try await body() } catch { failure = "\(error)" }
-      if let failure, failure != lastFailure, !Task.isCancelled { logFailure(failure) }
-      lastFailure = failure
-    }
-  }
 }

@@ -17,6 +17,8 @@ extension Node {
   /// closes the store.
   func makeServices(_ components: ServerComponents, _ context: NodeContext) throws -> [any ServiceLifecycle.Service] {
     let (member, clients) = (components.member, components.clients)
+    // The services that ran before a restart may have had other jobs.
+    context.jobs.clearAll()
     let server = try self.makeServer(components, context)
     var services: [any ServiceLifecycle.Service] = []
     let deadline = member.map {
@@ -111,16 +113,16 @@ extension Node {
   private func memberMaintenanceServices(_ member: MemberComponents, _ server: NodeServer) -> [any ServiceLifecycle
     .Service]
   {
-    let (cluster, run) = (member.sectors, server.context.run)
+    let (cluster, run, jobs) = (member.sectors, server.context.run, server.context.jobs)
     var services: [any ServiceLifecycle.Service] = [
       DuplicateProcessWatch(
         own: server.context.identity.credential, run: run, dialer: member.dialer,
         identity: { MemberIdentity(of: cluster, run) }, addressesToCheck: member.ownAddresses,
         listeningTransport: server.transport,
         logger: self.logger),
-      StaleLockCleanup(cluster: cluster, logger: self.logger),
-      AbandonedUploadCleanup(cluster: cluster, logger: self.logger),
-      BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting() },
+      StaleLockCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
+      AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
+      BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting(jobs) },
       BackgroundJob(name: "EarlierReleaseLockout") { [connections = server.transport.connections] in
         await member.lockout.run(connections, parent: member.parent)
       },
@@ -128,23 +130,23 @@ extension Node {
         cluster: cluster,
         file: FormerCredentialListFile(
           path: self.directory.formerCredentials(generation: member.storage.generation.rawValue)),
-        logger: self.logger),
+        jobs: jobs, logger: self.logger),
       MembershipKeeper(
         cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
         dialer: member.dialer, transfers: member.transfers,
-        members: MemberListFile(self.directory, logger: self.logger), logger: self.logger),
-      AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, logger: self.logger),
+        members: MemberListFile(self.directory, jobs: jobs, logger: self.logger), logger: self.logger),
+      AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger),
       member.scrub,
     ]
     if let parent = member.parent { services += self.parentClusterServices(member, parent, server) }
     if let filesystem = member.filesystem {
       services += [
-        MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, logger: self.logger),
-        BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks() },
+        MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger),
+        BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks(jobs) },
         BackgroundJob(name: "RenewedCertificates") {
           await PeriodicJob.run(every: .seconds(1)) { _ in await filesystem.credentials.own.storeNotedRenewals() }
         },
-        TrashCleanup(filesystem: filesystem, logger: self.logger),
+        TrashCleanup(filesystem: filesystem, jobs: jobs, logger: self.logger),
       ]
     }
     return services
@@ -158,7 +160,8 @@ extension Node {
     let (context, network) = (server.context, server.context.network)
     return [
       MemberCredentialSync(
-        cluster: member.sectors, parent: parent, inbox: member.inbox, leaderDialer: member.dialer, logger: self.logger),
+        cluster: member.sectors, parent: parent, inbox: member.inbox, leaderDialer: member.dialer, jobs: context.jobs,
+        logger: self.logger),
       RemovedProcessSuspension(
         own: context.identity.credential, pool: network.pool, dialer: member.dialer,
         knownProcesses: network.knownProcesses,
@@ -167,7 +170,7 @@ extension Node {
       ParentWatch(
         parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
         processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),
-        identity: context.identity),
+        identity: context.identity, jobs: context.jobs),
     ]
   }
 
@@ -180,7 +183,7 @@ extension Node {
   func parentCache(of home: DelegatedHome, _ context: NodeContext) -> ParentCache {
     ParentCache(
       home: home, volumes: context.network.volumes, path: self.directory.parentCacheFile, pool: context.pool,
-      logger: self.logger)
+      jobs: context.jobs, logger: self.logger)
   }
 
   /// Runs the services until one of them ends, and ends them in the opposite order.

@@ -4,6 +4,7 @@ internal import Inodes
 internal import NIOPosix
 internal import SectorStore
 internal import Sectors
+internal import Support
 internal import Telemetry
 internal import Transport
 internal import Trust
@@ -21,6 +22,7 @@ struct NodeContext: Sendable {
   let eventLoops: MultiThreadedEventLoopGroup
   let end: StopOrRestartRequest
   let run: ProcessRun
+  let jobs: JobMonitor = JobMonitor { JobErrorText.of($0) }
   /// The counts continue when the node restarts with another store.
   let metrics: MetricsRegistry
   let start: NodeMetrics.StartTime

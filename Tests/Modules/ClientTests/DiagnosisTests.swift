@@ -99,6 +99,18 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("a failing job is named with its process, its start, and its error if known", arguments: ["", "no room"])
+  func failingJob(error: String) {
+    var job: Blocktree_V1_ClusterFailingJob = Blocktree_V1_ClusterFailingJob()
+    (job.name, job.durationSeconds, job.lastError) = ("counting", 3_600, error)
+    let processes: [DomainFacts.Process] = Self.members { number, status in
+      if number == 2 { status.failingJobs = [job] }
+    }
+    let since: String = Format.time(Timestamp(seconds: Self.now.seconds - 3_600, fraction: 0))
+    let problem: String = "counting has been failing on /node2 since \(since)"
+    self.expect(Self.diagnosis(processes), [(.warning, error.isEmpty ? problem : "\(problem): no room")])
+  }
+
   @Test("A distant leader is a problem, unless it was chosen or has handed over")
   func distantLeader() {
     func diagnosis(reporter: Int, isHeld: Bool = false) -> Diagnosis {

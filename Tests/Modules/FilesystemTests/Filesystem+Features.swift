@@ -3,6 +3,7 @@
 import Actors
 import Inodes
 import Sectors
+import Support
 import Synchronization
 import Trust
 
@@ -117,7 +118,7 @@ extension Filesystem {
   }
 
   func runTasks() async {
-    await self.parts.taskRunner.runTasks()
+    await self.parts.taskRunner.runTasks(JobMonitor())
   }
 
   func runDueTasks(from first: TaskProgress) async {

@@ -155,7 +155,7 @@ struct TravellingSettingsTests {
       #expect(try await rule(site) == 50)
       try await keep("/site", nil, site)
       #expect(try await rule(site) == 50)
-      await InheritedTrashRules(filesystem: root).update(atOrBelow: .root)
+      try await InheritedTrashRules(filesystem: root).update(atOrBelow: .root)
       #expect(try await rule(site) == 200)
       try await scene.drain()
       try await root.remove("/site/nas1")

@@ -9,6 +9,7 @@ import Inodes
 import Logging
 import SectorStore
 import Sectors
+import Support
 import SwiftProtobuf
 import TestDomains
 import TestSupport
@@ -49,7 +50,7 @@ struct AddressPublisherTests {
   ) -> AddressPublisher {
     AddressPublisher(
       identity: process.credential, key: process.key, storingCluster: .own(cluster, others: others),
-      addresses: { nil }, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+      addresses: { nil }, jobs: JobMonitor(), logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
   }
 
   /// A cluster in which the calling process has published an address.

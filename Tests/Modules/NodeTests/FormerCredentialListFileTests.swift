@@ -3,6 +3,7 @@
 import Foundation
 import Logging
 import Sectors
+import Support
 import TestClusters
 import TestSupport
 import Testing
@@ -26,7 +27,8 @@ struct FormerCredentialListFileTests {
     // Their certificates have expired, so the cluster need not remember them.
     for number in 0..<FormerCredentials.countMax { list.note(try self.former("/p\(number)", expires: 0)) }
     try file.write(list)
-    let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, logger: Logger(label: "test"))
+    let keeper = FormerCredentialKeeper(
+      cluster: try cluster.group, file: file, jobs: JobMonitor(), logger: Logger(label: "test"))
     let new = try self.former("/bob")
     try await cluster.group.credentialRemovals.remember(new)
     list.note(new)
@@ -51,7 +53,7 @@ struct FormerCredentialListFileTests {
         log.change { $0 += String(decoding: bytes, as: UTF8.self) }
       }
     }
-    let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, logger: logger)
+    let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, jobs: JobMonitor(), logger: logger)
     try await cluster.group.credentialRemovals.remember(self.former("/bob"))
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await keeper.run() }

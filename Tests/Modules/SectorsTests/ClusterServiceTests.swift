@@ -9,6 +9,7 @@ import Raft
 import Replication
 import SectorStore
 import Sectors
+import Support
 import SwiftProtobuf
 import Synchronization
 import TestClusters
@@ -31,6 +32,20 @@ struct ClusterServiceTests {
           let transfer = await failure { _ = try await cluster.transfer(at: number, as: principal) }
           #expect(transfer.code == .permissionDenied && transfer.reason == "PERMISSION_DENIED")
         }
+      }
+    }
+  }
+
+  @Test("Every principal sees a failing job, but only an owner sees its error")
+  func failingJob() async throws {
+    try await ThreeMembers.with { cluster in
+      for age in [60, 0] {
+        await cluster.members[0].jobs.attempt("testing", at: .now - .seconds(age)) { throw TestFailure() }
+      }
+      for (principal, error) in [(cluster.domain.ann, "/secret is damaged"), (cluster.domain.bob, "")] {
+        let jobs = try await cluster.status(of: 0, as: principal).failingJobs
+        #expect(jobs.map(\.name) == ["testing"])
+        #expect(jobs.map(\.lastError) == [error])
       }
     }
   }
@@ -238,6 +253,7 @@ final class ThreeMembers: Sendable {
     let connections: MemberConnections
     let server: GRPCServer<NodeServerTransport>
     let transport: NodeServerTransport
+    let jobs: JobMonitor = JobMonitor { _ in "/secret is damaged" }
     private let heardAt = Mutex<NetworkAddress?>(nil)
 
     var path: TreePath { self.principal.path }
@@ -262,7 +278,7 @@ final class ThreeMembers: Sendable {
         directMethods: MemberServiceHandler.directMethods, logger: logger)
       let run = ProcessRun(startedAt: 1)
       let operating = ClusterServiceHandler(
-        group, release: "2.3.4", clock: { 1_700_000_000_123 },
+        group, jobs: self.jobs, release: "2.3.4", clock: { 1_700_000_000_123 },
         askFormatLevel: { path, addresses in
           try await connections.introduceReturningIdentity(
             MemberIdentity(of: group, run), to: path, at: addresses

@@ -55,17 +55,19 @@ struct SupportTests {
   @Test("A periodic job continues after failures, and logs a repeated one once")
   func periodicJob() async {
     let task = Task {
-      var (roundCount, logged) = (0, [Int]())
-      await PeriodicJob.run(every: .zero) {
-        roundCount += 1
-        if roundCount == 5 { withUnsafeCurrentTask { $0?.cancel() } }
-        if roundCount != 3 { throw Failure(code: roundCount == 5 ? EINTR : EIO) }
-      } logFailure: { _ in
-        logged.append(roundCount)
+      let jobs: JobMonitor = JobMonitor()
+      var logged: [Int] = []
+      await PeriodicJob.run(every: .zero) { round in
+        await jobs.attempt("job") {
+          if round == 4 { withUnsafeCurrentTask { $0?.cancel() } }
+          if round != 2 { throw Failure(code: round == 4 ? EINTR : EIO) }
+        } logFailure: { _ in
+          logged.append(round)
+        }
       }
       return logged
     }
-    #expect(await task.value == [1, 4])
+    #expect(await task.value == [0, 3])
   }
 
   @Test("A durable file is private, and leaves no temporary file, also after a failure")

@@ -44,6 +44,24 @@ struct DoctorTests {
     }
   }
 
+  @Test("the doctor names a job that keeps failing, until it succeeds")
+  func failingJob() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let path: String = "\(cluster.directory(0))/members.json"
+      try await cluster.stop(0)
+      try? FileManager.default.removeItem(atPath: path)
+      try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
+      try await cluster.start(0)
+      let problem: String = "writing the list of members has been failing on /node1 since "
+      try await eventually("the doctor names the job") {
+        let end: Program.End = try await Self.run(cluster)
+        return end.status == 1 && end.lines.contains { $0.contains(problem) && $0.contains("members.json") }
+      }
+      try FileManager.default.removeItem(atPath: path)
+      try await eventually("all is well") { try await Self.run(cluster).status == 0 }
+    }
+  }
+
   @Test("the doctor finds no problem in a domain of two clusters, and then reports each loss")
   func domain() async throws {
     try await DaemonCluster.with(3) { cluster in

@@ -36,7 +36,7 @@ package struct AttributeOperations: Sendable {
       var info = try await self.set(change, of: inode, known.record, place.access, mayWrite: mayWrite, request)
       info = info?.seen(by: request.caller, place.access)
       guard info != nil, change.trash != nil else { return info }
-      await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
+      try? await InheritedTrashRules(filesystem: self.core).update(atOrBelow: place.path)
       await protection.release(at: place.path, by: request.caller)
       // Clients compare the answer with their request.
       if info?.trash?.isInherited == true { info?.trash = nil }

@@ -2,7 +2,7 @@
 
 internal import GRPCProtobuf
 internal import Sectors
-internal import Support
+package import Support
 internal import Trust
 internal import Inodes
 
@@ -14,9 +14,9 @@ package struct TaskRunner: Sendable {
   let drains: Drains
 
   /// Runs the tasks of this process's cluster while this process leads it, until the caller is cancelled.
-  package func runTasks() async {
+  package func runTasks(_ jobs: JobMonitor) async {
     await withDiscardingTaskGroup { group in
-      group.addTask { await InheritedTrashRules(filesystem: self.core).run() }
+      group.addTask { await InheritedTrashRules(filesystem: self.core).run(jobs) }
       while !Task.isCancelled {
         let moment = self.core.member?.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)

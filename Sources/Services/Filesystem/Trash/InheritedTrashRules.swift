@@ -17,25 +17,28 @@ struct InheritedTrashRules: Sendable {
 
   /// Updates the copies while this process leads, until the task is cancelled. This repeats updates that have failed,
   /// and passes on changes that other clusters have made.
-  func run() async {
-    while !Task.isCancelled {
-      try? await ProcessWideTimer.next(every: Self.updateInterval)
-      if !Task.isCancelled, self.filesystem.member?.isLeading ?? false {
-        await self.update(atOrBelow: self.filesystem.home.path)
+  func run(_ jobs: JobMonitor) async {
+    await PeriodicJob.run(every: Self.updateInterval) { _ in
+      await jobs.attempt("copying trash rules to delegated directories") {
+        if self.filesystem.member?.isLeading ?? false { try await self.update(atOrBelow: self.filesystem.home.path) }
       }
     }
   }
 
-  /// Updates the copies in the delegated directories that this cluster stores. Leaves failures to ``run()``.
-  func update(atOrBelow path: TreePath) async {
+  /// Updates the copies in the delegated directories that this cluster stores. Tries all of them before it throws.
+  func update(atOrBelow path: TreePath) async throws {
     let directories: Set<TreePath> = self.filesystem.member?.credentials.sectorHostDirectories ?? []
-    for directory in directories.sorted() where path.isSameOrAncestor(of: directory) { await self.update(directory) }
+    var failure: (any Error)?
+    for directory in directories.sorted() where path.isSameOrAncestor(of: directory) {
+      do { try await self.update(directory) } catch { failure = error }
+    }
+    if let failure { throw failure }
   }
 
-  /// Updates the copy in one directory. Leaves failures to ``run()``.
-  func update(_ directory: TreePath) async {
+  /// Updates the copy in one directory. Callers can leave failures to ``run(_:)``.
+  func update(_ directory: TreePath) async throws {
     guard self.filesystem.home.path.isAncestor(of: directory) else { return }
-    try? await Retry.onConflict { () throws(FilesystemError) -> Void? in
+    try await Retry.onConflict { () throws(FilesystemError) -> Void? in
       try await self.attemptUpdate(directory) ? () : nil
     }
   }

@@ -2,7 +2,7 @@
 
 internal import SectorStore
 internal import Sectors
-internal import Support
+package import Support
 
 /// Counts the items in the cluster's trash, and deletes expired ones, while this process leads.
 ///
@@ -57,8 +57,11 @@ package struct TrashKeeper: Sendable {
   /// - Parameters:
   ///   - reportExpired: called with the number of expired items that a check has deleted, if there were any.
   ///   - reportEarly: called when this process has deleted items to make room, also as a follower.
-  package func run(reportExpired: (Int) -> Void, reportEarly: @escaping @Sendable (EarlyDeletion) -> Void) async {
+  package func run(
+    _ jobs: JobMonitor, reportExpired: (Int) -> Void, reportEarly: @escaping @Sendable (EarlyDeletion) -> Void
+  ) async {
     self.state.earlyDeletions.setReporter(reportEarly)
+    let job: String = "deleting expired files from the trash"
     let endOfStart = ContinuousClock.now + TrashSchedule.startDelay
     var last: PreviousTrashScan?
     var moment: SectorCluster.StateRevision?
@@ -70,9 +73,12 @@ package struct TrashKeeper: Sendable {
         return self.isScanDue(after: former) || self.state.fullDisk.hasUnhandledRefusals(of: member)
       }
       moment = self.member?.stateRevision
-      if self.member?.isLeading == true, self.ledger.hasChangeReport { try? await self.ledger.register() }
+      await jobs.attempt("registering the trash") {
+        if self.member?.isLeading == true, self.ledger.hasChangeReport { try await self.ledger.register() }
+      }
       guard let member, member.isLeading, self.ledger.record != nil else {
         if let member { self.state.fullDisk.noteRefusalsHandled(of: member) }
+        jobs.clear(job)
         last = nil
         continue
       }
@@ -86,14 +92,14 @@ package struct TrashKeeper: Sendable {
         continue
       }
       let level: FormatLevel = member.formatLevel
-      let scan: TrashScan?
-      do throws(FilesystemError) {
+      var scan: TrashScan?
+      let hasSucceeded: Bool = await jobs.attempt(job) {
         scan = try await self.scan(elapsed: last.map { $0.begin.duration(to: begin).components.seconds })
-      } catch {
-        // The error is temporary, or another process leads now. The check's own changes must not displace any items.
+      }
+      if !hasSucceeded {
+        // The check's own changes must not displace any items.
         self.state.fullDisk.noteRefusalsHandled(of: member)
         self.state.changeFlag.noteChange()
-        scan = nil
       }
       last = PreviousTrashScan(
         begin: begin, end: .now, formatLevel: level, shortestRetentionSeconds: scan?.shortestRetentionSeconds)

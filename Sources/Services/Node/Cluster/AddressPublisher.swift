@@ -36,6 +36,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
   let storingCluster: StoringCluster
   /// The addresses where the process can be reached. Waits until they are known; nil when they never will be.
   let addresses: @Sendable () async -> [NetworkAddress]?
+  let jobs: JobMonitor
   let logger: Logger
   /// Whether `addresses` can change while the process runs.
   var followsMachine: Bool = false
@@ -51,24 +52,20 @@ struct AddressPublisher: ServiceLifecycle.Service {
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
-      var (backoff, lastError) = (Self.retryBackoff, "")
-      var checkDelay = Self.secondCheckDelay
+      var (backoff, checkDelay) = (Self.retryBackoff, Self.secondCheckDelay)
       while !Task.isCancelled {
-        do {
-          let addresses: [NetworkAddress] = await self.addresses() ?? []
+        let addresses: [NetworkAddress] = await self.addresses() ?? []
+        let isPublished: Bool = await self.jobs.attempt("publishing the address") {
           // Without addresses, keep the published ones.
           if !addresses.isEmpty { try await self.publish(addresses) }
-          (backoff, lastError) = (Self.retryBackoff, "")
-          try await self.wait(checkDelay, whileAt: addresses)
-          checkDelay = Self.credentialFileCheckInterval
-        } catch {
-          if Task.isCancelled { break }
-          if lastError != "\(error)" {
-            lastError = "\(error)"
-            self.logger.info(
-              "the published address of this process cannot be checked or updated yet", metadata: ["error": "\(error)"]
-            )
-          }
+        } logFailure: {
+          self.logger.info(
+            "the published address of this process cannot be checked or updated yet", metadata: ["error": "\($0)"])
+        }
+        if isPublished {
+          try? await self.wait(checkDelay, whileAt: addresses)
+          (backoff, checkDelay) = (Self.retryBackoff, Self.credentialFileCheckInterval)
+        } else {
           try? await backoff.sleep()
         }
       }

@@ -37,6 +37,7 @@ struct FormerCredentialListFile: Sendable {
 struct FormerCredentialKeeper: ServiceLifecycle.Service {
   let cluster: SectorCluster
   let file: FormerCredentialListFile
+  let jobs: JobMonitor
   let logger: Logger
 
   private static let readRetryInterval = Duration.seconds(1)
@@ -46,9 +47,10 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     await self.restoreFormerCredentials(known)
     var revision: UInt64?
     while !Task.isCancelled {
-      if self.mustBeginRecordingRemovals {
+      await self.jobs.attempt("recording removed credentials") {
+        guard self.mustBeginRecordingRemovals else { return }
         // A new leader waits here until it has committed its first entry, which may never happen.
-        try? await cancelWhenGracefulShutdown {
+        try await cancelWhenGracefulShutdown {
           try await self.cluster.credentialRemovals.beginRecordingCredentialRemovals()
         }
       }
@@ -69,19 +71,18 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
   /// the file may have entries that the cluster does not have. Returns nil when the process must end before.
   private func readFile() async -> FormerCredentials? {
     let file = self.file
-    var lastError = ""
+    var known: FormerCredentials?
     while true {
-      do { return try await LocalFile.onThread { try file.read() } } catch {
-        if case NodeError.malformed = error {
+      await self.jobs.attempt("reading the list of removed credentials") {
+        do { known = try await LocalFile.onThread { try file.read() } } catch {
+          guard case NodeError.malformed = error else { throw error }
           self.logger.warning("writing the list of removed credentials again", metadata: ["error": "\(error)"])
-          return FormerCredentials()
+          known = FormerCredentials()
         }
-        if lastError != "\(error)" {
-          lastError = "\(error)"
-          self.logger.error(
-            "the list of removed credentials cannot be read: trying again", metadata: ["error": "\(error)"])
-        }
+      } logFailure: {
+        self.logger.error("the list of removed credentials cannot be read: trying again", metadata: ["error": "\($0)"])
       }
+      if let known { return known }
       do {
         try await cancelWhenGracefulShutdown { try await ProcessWideTimer.next(every: Self.readRetryInterval) }
       } catch {
@@ -121,13 +122,13 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     all.merge(present)
     let time = WallClock.nanoseconds() / 1_000_000_000
     _ = all.evictToMakeRoom(for: 1, at: time, limit: FormerCredentials.listCountMax)
-    if all == known { return new }
     let (file, content) = (self.file, all)
-    do { try await LocalFile.onThread { try file.write(content) } } catch {
-      self.logger.debug("the list of removed credentials was not written", metadata: ["error": "\(error)"])
-      return revision
+    let isWritten: Bool = await self.jobs.attempt("writing the list of removed credentials") {
+      if content != known { try await LocalFile.onThread { try file.write(content) } }
+      known = content
+    } logFailure: {
+      self.logger.debug("the list of removed credentials was not written", metadata: ["error": "\($0)"])
     }
-    known = all
-    return new
+    return isWritten ? new : revision
   }
 }

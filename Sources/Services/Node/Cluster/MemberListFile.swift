@@ -28,11 +28,13 @@ final class MemberListFile: Sendable {
   private static let countMax = 64
 
   private let path: String
+  private let jobs: JobMonitor
   private let logger: Logger
   private let written: Mutex<Content?>
 
-  init(_ directory: NodeDirectory, logger: Logger) {
+  init(_ directory: NodeDirectory, jobs: JobMonitor, logger: Logger) {
     self.path = directory.members
+    self.jobs = jobs
     self.logger = logger
     self.written = Mutex(Self.content(of: directory))
   }
@@ -59,18 +61,18 @@ final class MemberListFile: Sendable {
   }
 
   /// Stores the other members, if they have changed. If that fails, for example on a full disk, the next call retries.
-  func writeIfChanged(_ peers: [MemberPeer]) {
+  func writeIfChanged(_ peers: [MemberPeer]) async {
     let members = peers.map { peer in
       Content.Process(path: peer.path.description, addresses: peer.addresses.map(\.description))
     }.sorted { $0.path < $1.path }
     let content = Content(members: members)
-    guard self.written.withLock({ $0 != content }) else { return }
-    do {
+    await self.jobs.attempt("writing the list of members") {
+      guard self.written.withLock({ $0 != content }) else { return }
       let encoder = JSONEncoder()
       encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
       try OwnerOnlyFiles.write(Array(encoder.encode(content)) + [UInt8(ascii: "\n")], to: self.path)
       self.written.withLock { $0 = content }
-    } catch {
+    } logFailure: { error in
       self.logger.debug("the list of members was not written", metadata: ["error": "\(error)"])
     }
   }

@@ -111,7 +111,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private func updateMembership(_ tasks: inout DiscardingTaskGroup) async {
     let moment = self.cluster.stateRevision
     let status = self.cluster.replica.status
-    self.connectPeers(status)
+    await self.connectPeers(status)
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
     guard status.leadership.role == .leader else { return }
     self.logNewTerm(status)
@@ -143,7 +143,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.logger.info("elected as the leader", metadata: ["process": "\(self.cluster.memberPath)", "term": "\(term)"])
   }
 
-  private func connectPeers(_ status: ReplicaStatus) {
+  private func connectPeers(_ status: ReplicaStatus) async {
     let peers = status.membership.members.compactMap { member -> MemberPeer? in
       guard member != self.cluster.replica.member, let path = self.cluster.members.path(of: member) else { return nil }
       return MemberPeer(id: member, path: path, addresses: self.cluster.members.addresses(of: path))
@@ -151,7 +151,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.connections.updatePeers(to: peers)
     // A store that has failed does not know the paths of members.
     if peers.count == status.membership.members.count(where: { $0 != self.cluster.replica.member }) {
-      self.memberListFile.writeIfChanged(peers)
+      await self.memberListFile.writeIfChanged(peers)
     }
   }
 

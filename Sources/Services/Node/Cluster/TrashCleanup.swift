@@ -3,16 +3,18 @@
 internal import Filesystem
 internal import Logging
 internal import ServiceLifecycle
+internal import Support
 internal import Trust
 
 /// Counts the files in the cluster's trash, and removes those whose time is over, while this process leads the cluster.
 struct TrashCleanup: ServiceLifecycle.Service {
   let filesystem: FilesystemParts
+  let jobs: JobMonitor
   let logger: Logger
 
   func run() async throws {
     await cancelWhenGracefulShutdown {
-      await self.filesystem.trashKeeper.run { count in
+      await self.filesystem.trashKeeper.run(self.jobs) { count in
         self.logger.info("deleted expired files from the trash", metadata: ["count": "\(count)"])
       } reportEarly: { deletion in
         var metadata: Logger.Metadata = ["count": "\(deletion.itemCount)"]

@@ -3,8 +3,6 @@
 internal import BlocktreeClient
 internal import Links
 internal import Logging
-internal import ServiceLifecycle
-internal import Support
 internal import Transport
 internal import Trust
 
@@ -12,7 +10,7 @@ internal import Trust
 ///
 /// No process is notified of its removal: the others just stop sending messages. A refusal is no proof either, because
 /// an attacker on the network could fake it. So this service only logs its observations, and waits.
-struct PeerRefusalWatch: ServiceLifecycle.Service {
+struct PeerRefusalWatch: PeriodicService {
   let own: VerifiedCredential
   let pool: ConnectionPool
   let knownProcesses: KnownProcesses
@@ -20,8 +18,9 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
   /// accepted.
   let hasLeader: @Sendable () -> Bool
   let logger: Logger
+  var standing: AcceptanceTracker = AcceptanceTracker()
 
-  private static let interval = Duration.seconds(4)
+  static let interval: Duration = .seconds(4)
   /// The number of consecutive refusals before they are logged: a process that has just started may not know this one
   /// yet.
   private static let refusalsMin = 2
@@ -61,15 +60,11 @@ struct PeerRefusalWatch: ServiceLifecycle.Service {
     }
   }
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      var standing = AcceptanceTracker()
-      await PeriodicJob.run(every: Self.interval) { _ in
-        let answer =
-          if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
-        self.logChange(standing.record(answer))
-      }
-    }
+  mutating func runRound(_ round: Int) async {
+    let answer =
+      if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
+    let change: AcceptanceTracker.AcceptanceChange? = self.standing.record(answer)
+    self.logChange(change)
   }
 
   private func askPeersForAcceptance() async -> AcceptanceTracker.Answer {

@@ -3,8 +3,6 @@
 internal import Discovery
 internal import Links
 internal import Logging
-internal import ServiceLifecycle
-internal import Support
 internal import Transport
 internal import Trust
 
@@ -13,21 +11,15 @@ internal import Trust
 ///
 /// For credential files that are stored here, the change is known at once. Those of other clusters are checked again
 /// while their principal has a connection open, see `RevocationCheck`.
-struct RevokedConnectionCleanup: ServiceLifecycle.Service {
+struct RevokedConnectionCleanup: PeriodicService {
   let connections: ServedConnections
   let reverseConnections: ReverseConnections
   let revocationCheck: RevocationCheck
   let logger: Logger
 
-  private static let interval = Duration.seconds(1)
+  static let interval: Duration = .seconds(1)
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      await PeriodicJob.run(every: Self.interval) { _ in self.closeRevokedConnections() }
-    }
-  }
-
-  private func closeRevokedConnections() {
+  func runRound(_ round: Int) async {
     let now = WallClock.date()
     let count =
       self.connections.closeConnections { identity in

@@ -2,20 +2,22 @@
 
 internal import Filesystem
 internal import Logging
-internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 
 /// Completes or undoes interrupted changes across two clusters. Removes abandoned uploads, and files without a name
 /// that no process has open. Each member with a filesystem service does this, because the leader may have none.
 /// Followers wait longer, so that the work is mostly done once; doing it twice is harmless.
-struct MarkedInodeCleanup: ServiceLifecycle.Service {
+struct MarkedInodeCleanup: PeriodicService {
   let cluster: SectorCluster
   let filesystem: FilesystemParts
+  let jobs: JobMonitor
   let logger: Logger
+  var scan: MarkedInodeScan = MarkedInodeScan(
+    countMax: Self.unchangedInodesMax, confirmationTime: Self.confirmationTime)
+  var due: ContinuousClock.Instant = .now
 
-  private static let interval = Duration.seconds(5)
+  static let interval: Duration = .seconds(5)
   /// The age in nanoseconds after which the leader treats a change across clusters as interrupted. A change takes
   /// longer only if its process was suspended. It then fails when the process resumes.
   private static let age: Int64 = 60_000_000_000
@@ -32,28 +34,18 @@ struct MarkedInodeCleanup: ServiceLifecycle.Service {
   private static let incompleteRoundPauseFactor = 500
   private static let pauseMax = Duration.seconds(300)
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      var round = MarkedInodeScan(countMax: Self.unchangedInodesMax, confirmationTime: Self.confirmationTime)
-      var due = ContinuousClock.now
-      while !Task.isCancelled {
-        try? await ProcessWideTimer.next(every: Self.interval)
-        let begin = ContinuousClock.now
-        guard begin >= due else { continue }
-        defer {
-          if round.isUnderWay { due = .now + min((.now - begin) * Self.incompleteRoundPauseFactor, Self.pauseMax) }
-        }
-        let isLeader = self.cluster.replica.leader == self.cluster.replica.member
-        let age = isLeader ? Self.age : Self.cleanupAgeOnFollowers
-        do {
-          let done = try await self.filesystem.collector.cleanUpMarkedInodes(
-            &round, stepsOlderThan: age, uploadsOlderThan: Self.uploadAgeFactor * age)
-          if done.settled > 0 { self.logger.info("settled unfinished names", metadata: ["count": "\(done.settled)"]) }
-          if done.removed > 0 { self.logger.info("removed unfinished files", metadata: ["count": "\(done.removed)"]) }
-        } catch {
-          self.logger.debug("unfinished names were not settled", metadata: ["error": "\(error)"])
-        }
-      }
+  mutating func runRound(_ round: Int) async {
+    let begin = ContinuousClock.now
+    guard begin >= self.due else { return }
+    let age = self.cluster.isLeading ? Self.age : Self.cleanupAgeOnFollowers
+    await self.jobs.attempt("cleaning up interrupted changes") {
+      let done = try await self.filesystem.collector.cleanUpMarkedInodes(
+        &self.scan, stepsOlderThan: age, uploadsOlderThan: Self.uploadAgeFactor * age)
+      if done.settled > 0 { self.logger.info("settled unfinished names", metadata: ["count": "\(done.settled)"]) }
+      if done.removed > 0 { self.logger.info("removed unfinished files", metadata: ["count": "\(done.removed)"]) }
+    } logFailure: {
+      self.logger.debug("unfinished names were not settled", metadata: ["error": "\($0)"])
     }
+    if self.scan.isUnderWay { self.due = .now + min((.now - begin) * Self.incompleteRoundPauseFactor, Self.pauseMax) }
   }
 }

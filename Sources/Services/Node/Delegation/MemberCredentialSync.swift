@@ -8,7 +8,6 @@ internal import Logging
 internal import Raft
 internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import SwiftProtobuf
 internal import Transport
@@ -20,71 +19,58 @@ internal import Trust
 /// The leader maintains the copies: processes that were added join, and removed ones leave. Followers check them, too,
 /// but less often, because the leader itself may have been removed. Then they ask it to hand leadership over, so that
 /// it leaves in order. If it does not, they stop following it.
-struct MemberCredentialSync: ServiceLifecycle.Service {
+struct MemberCredentialSync: PeriodicService {
   let cluster: SectorCluster
   let parent: ParentCluster
   let inbox: MemberInbox
   let leaderDialer: Dialer
+  let jobs: JobMonitor
   let logger: Logger
+  /// The credential files that were read last, by path.
+  var known: [TreePath: CredentialEntry] = [:]
+  var revoked: RevokedMemberDetector = RevokedMemberDetector()
+  /// The leader that was asked to hand over.
+  var asked: TreePath?
 
   /// How often the leader of a delegated cluster asks the parent cluster.
-  private static let interval = Duration.seconds(2)
+  static let interval: Duration = .seconds(2)
+  static let startsAtOnce: Bool = true
   /// How many times less often followers ask.
   private static let followerIntervalFactor = 2
   /// The timeout for one handover.
   private static let handoverTimeout = Duration.seconds(3)
 
-  private struct State {
-    /// The credential files that were read last, by path.
-    var known: [TreePath: CredentialEntry] = [:]
-    var revoked = RevokedMemberDetector()
-    /// The leader that was asked to hand over.
-    var asked: TreePath?
+  mutating func runRound(_ round: Int) async {
+    let isLeading: Bool = self.cluster.isLeading
+    guard isLeading || round % Self.followerIntervalFactor == 0 else { return }
+    await self.jobs.attempt("copying the credentials of members") {
+      if isLeading { try await self.syncAsLeader() } else { try await self.findRevokedMembers() }
+    } logFailure: {
+      self.logger.debug("the members' credentials were not compared", metadata: ["error": "\($0)"])
+    }
+    if !isLeading { await self.deposeRevokedLeader() }
   }
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      var state = State()
-      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
-        if self.cluster.replica.leader == self.cluster.replica.member {
-          state.revoked = RevokedMemberDetector()
-          state.asked = nil
-          await self.syncAsLeader(&state)
-        } else if round % Self.followerIntervalFactor == 0 {
-          await self.checkForRevokedLeader(&state)
-        }
-      }
-    }
+  private mutating func syncAsLeader() async throws(SectorError) {
+    self.revoked = RevokedMemberDetector()
+    self.asked = nil
+    guard let entries = try await self.readCredentialsIfComplete() else { return }
+    try await self.cluster.credentialCopies.setMemberCredentials(entries.values.sorted { $0.path < $1.path })
+    // Revoked members have left the cluster by now, so their messages need not be refused.
+    self.inbox.setRefusedLeaders([])
   }
 
-  private func syncAsLeader(_ state: inout State) async {
-    do throws(SectorError) {
-      guard let entries = try await self.readCredentialsIfComplete(&state) else { return }
-      try await self.cluster.credentialCopies.setMemberCredentials(entries.values.sorted { $0.path < $1.path })
-      // Revoked members have left the cluster by now, so their messages need not be refused.
-      self.inbox.setRefusedLeaders([])
-    } catch {
-      self.logger.debug("the members' credentials were not compared", metadata: ["error": "\(error)"])
-    }
-  }
-
-  private func checkForRevokedLeader(_ state: inout State) async {
-    do throws(SectorError) {
-      let members = Self.keyIDs(self.cluster.credentials.processes(in: self.cluster.home.path))
-      guard let entries = try await self.readCredentialsIfComplete(&state) else { return }
-      state.revoked.compare(members, with: Self.keyIDs(entries.values.sorted { $0.path < $1.path }))
-    } catch {
-      // Keep the list of revoked members until the next successful check.
-      self.logger.debug("the members' credentials were not compared", metadata: ["error": "\(error)"])
-    }
-    await self.deposeRevokedLeader(&state)
+  /// After an error, the list of revoked members stays as it is.
+  private mutating func findRevokedMembers() async throws(SectorError) {
+    let members = Self.keyIDs(self.cluster.credentials.processes(in: self.cluster.home.path))
+    guard let entries = try await self.readCredentialsIfComplete() else { return }
+    self.revoked.compare(members, with: Self.keyIDs(entries.values.sorted { $0.path < $1.path }))
   }
 
   /// The members' credential files in the parent cluster; nil when the answer is incomplete.
-  private func readCredentialsIfComplete(_ state: inout State) async throws(SectorError) -> [TreePath: CredentialEntry]?
-  {
-    let entries = try await self.parent.homeCredentials(known: state.known)
-    state.known = entries
+  private mutating func readCredentialsIfComplete() async throws(SectorError) -> [TreePath: CredentialEntry]? {
+    let entries = try await self.parent.homeCredentials(known: self.known)
+    self.known = entries
     // A delegated directory always has a process that stores data. Without one, the answer is incomplete.
     return entries.values.contains { $0.credential.claims.services.contains(.sector) } ? entries : nil
   }
@@ -93,17 +79,17 @@ struct MemberCredentialSync: ServiceLifecycle.Service {
     Dictionary(entries.map { ($0.path, $0.credential.claims.keyID) }) { first, _ in first }
   }
 
-  private func deposeRevokedLeader(_ state: inout State) async {
+  private mutating func deposeRevokedLeader() async {
     let leader = self.cluster.replica.leader.flatMap { self.cluster.members.path(of: $0) }
-    if let leader, state.revoked.paths.contains(leader), state.asked != leader {
-      state.asked = leader
+    if let leader, self.revoked.paths.contains(leader), self.asked != leader {
+      self.asked = leader
       self.logger.warning(
         "the leader's credential was removed: asking it to hand over", metadata: ["leader": "\(leader)"])
       await self.askToHandOver(leader)
       return
     }
     var members: Set<MemberID> = []
-    for path in state.revoked.paths {
+    for path in self.revoked.paths {
       if let member = self.cluster.members.member(at: path), member != self.cluster.replica.member {
         members.insert(member)
       }

@@ -15,6 +15,7 @@ struct ParentCache: Sendable {
   let volumes: RemoteVolumes
   let path: String
   let pool: NIOThreadPool
+  let jobs: JobMonitor
   let logger: Logger
 
   /// Passes the copies of an earlier run to a filesystem service, if they verify.
@@ -77,11 +78,11 @@ struct ParentCache: Sendable {
   ///   - written: the copies that this run stored last; nil before the first call.
   func write(_ copies: PersistedAncestors?, after written: inout PersistedAncestors?) async {
     let (path, former) = (self.path, written)
-    guard copies != former || copies == nil else { return }
-    let file = copies.flatMap { copies in
-      self.volumes.signers(of: copies.homeAndAncestorRecords).map { ParentCacheFile(copies: copies, chains: $0) }
-    }
-    do {
+    await self.jobs.attempt("caching the records of the parent cluster") {
+      guard copies != former || copies == nil else { return }
+      let file = copies.flatMap { copies in
+        self.volumes.signers(of: copies.homeAndAncestorRecords).map { ParentCacheFile(copies: copies, chains: $0) }
+      }
       if let file {
         let isKept = try await self.pool.runIfActive { try file.writeUnlessTooLarge(path) }
         if !isKept {
@@ -95,7 +96,7 @@ struct ParentCache: Sendable {
         return
       }
       written = copies
-    } catch {
+    } logFailure: { error in
       // Continue, because the former file is still useful.
       self.logger.debug("the cached records of the parent cluster were not written", metadata: ["error": "\(error)"])
     }

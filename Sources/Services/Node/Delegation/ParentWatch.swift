@@ -4,13 +4,12 @@ internal import Filesystem
 internal import Inodes
 internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import Trust
 
 /// Keeps the data about the clusters above a delegated directory up to date: the permissions of directories, and the
 /// processes. It also learns the owner of the directory, who owns the cluster's superblock.
-struct ParentWatch: ServiceLifecycle.Service {
+struct ParentWatch: PeriodicService {
   let parent: ParentCluster
   let cluster: SectorCluster
   let filesystem: FilesystemParts?
@@ -19,48 +18,46 @@ struct ParentWatch: ServiceLifecycle.Service {
   let copies: ParentCache
   /// The identity of this process, which writes the superblock when it leads.
   let identity: NodeDirectory.Identity
+  let jobs: JobMonitor
+  var written: PersistedAncestors?
 
-  private static let interval = Duration.seconds(1)
+  static let interval: Duration = .seconds(1)
+  static let startsAtOnce: Bool = true
   /// The known processes are looked up again once in this many rounds.
   private static let roundsPerProcessUpdate = 10
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
   private static let roundsPerParentCacheWrite = 5
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      var written: PersistedAncestors?
-      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
-        await self.filesystem?.core.refreshAncestorsIfUsed()
-        if round % Self.roundsPerProcessUpdate == 0 {
-          if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
-            await self.processes.updateProcesses(in: cluster.path, asking: volume)
-          }
-          // Refresh the records even without calls, so that the copies on the disk stay up to date.
-          try? await self.ancestors.refresh()
-          // The owners of the home and the root directory may operate the cluster.
-          self.cluster.roles.noteHomeAttributes(from: self.ancestors)
-          await self.createSuperblockIfMissing()
-        }
-        if round % Self.roundsPerParentCacheWrite == 0 {
-          if let filesystem {
-            await self.copies.write(filesystem, after: &written)
-          } else {
-            let known = self.ancestors.records
-            let copies = known.isEmpty ? nil : PersistedAncestors(records: known, content: nil, links: [:])
-            await self.copies.write(copies, after: &written)
-          }
-        }
+  mutating func runRound(_ round: Int) async {
+    await self.filesystem?.core.refreshAncestorsIfUsed()
+    if round % Self.roundsPerProcessUpdate == 0 {
+      if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
+        await self.processes.updateProcesses(in: cluster.path, asking: volume)
+      }
+      // Refresh the records even without calls, so that the copies on the disk stay up to date.
+      try? await self.ancestors.refresh()
+      // The owners of the home and the root directory may operate the cluster.
+      self.cluster.roles.noteHomeAttributes(from: self.ancestors)
+      await self.jobs.attempt("creating the superblock") { try await self.createSuperblockIfMissing() }
+    }
+    if round % Self.roundsPerParentCacheWrite == 0 {
+      if let filesystem {
+        await self.copies.write(filesystem, after: &self.written)
+      } else {
+        let known = self.ancestors.records
+        let copies = known.isEmpty ? nil : PersistedAncestors(records: known, content: nil, links: [:])
+        await self.copies.write(copies, after: &self.written)
       }
     }
   }
 
   /// Creates the cluster's superblock, if this member leads. If that fails, it is retried after the next lookup of
   /// processes.
-  private func createSuperblockIfMissing() async {
+  private func createSuperblockIfMissing() async throws {
     let replica = self.cluster.replica
     guard let home = self.ancestors.records.first, replica.leader == replica.member else { return }
     let credential = self.identity.credential
-    try? await self.cluster.createSuperblockIfMissing(
+    try await self.cluster.createSuperblockIfMissing(
       owner: home.attributes.part.rules.owner, by: credential,
       RecordSigner(
         key: self.identity.keys.signing, chainDigest: credential.chainDigest, cache: self.cluster.signatures),

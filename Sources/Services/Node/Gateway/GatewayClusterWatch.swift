@@ -4,18 +4,18 @@ internal import Filesystem
 internal import Inodes
 internal import Logging
 internal import Sectors
-internal import ServiceLifecycle
-internal import Support
 internal import Trust
 
 /// Keeps a gateway's data about other clusters up to date: the permissions of the directories above, the processes, and
 /// the cluster that serves its home. When that cluster changes, the node restarts.
-struct GatewayClusterWatch: ServiceLifecycle.Service {
+struct GatewayClusterWatch: PeriodicService {
   let components: Node.GatewayComponents
   let end: StopOrRestartRequest
   let logger: Logger
+  var written: PersistedAncestors?
 
-  private static let interval = Duration.seconds(1)
+  static let interval: Duration = .seconds(1)
+  static let startsAtOnce: Bool = true
   /// The cluster of the home is checked once in this many rounds.
   private static let roundsPerHomeCheck = 2
   /// The known processes are looked up again once in this many rounds.
@@ -23,26 +23,21 @@ struct GatewayClusterWatch: ServiceLifecycle.Service {
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
   private static let roundsPerParentCacheWrite = 5
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      let (parts, home) = (self.components, self.components.home)
-      var written: PersistedAncestors?
-      await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { round in
-        await parts.filesystem.core.refreshAncestorsIfUsed()
-        if round % Self.roundsPerProcessUpdate == 0 {
-          await parts.processes.updateProcesses(in: home.cluster.path, asking: parts.cluster.volume)
-          if let parent = parts.parent, let directory = home.parentClusterDirectory,
-            directory != home.cluster.path, let volume = try? await parent.volume()
-          {
-            await parts.processes.updateProcesses(in: directory, asking: volume)
-          }
-          // Refresh the records even without calls, so that the copies on the disk stay up to date.
-          if parts.parent != nil { try? await parts.filesystem.core.refreshAncestors() }
-        }
-        if round % Self.roundsPerHomeCheck == 0 { await self.restartIfClusterChanged() }
-        if round % Self.roundsPerParentCacheWrite == 0 { await parts.copies?.write(parts.filesystem, after: &written) }
+  mutating func runRound(_ round: Int) async {
+    let (parts, home) = (self.components, self.components.home)
+    await parts.filesystem.core.refreshAncestorsIfUsed()
+    if round % Self.roundsPerProcessUpdate == 0 {
+      await parts.processes.updateProcesses(in: home.cluster.path, asking: parts.cluster.volume)
+      if let parent = parts.parent, let directory = home.parentClusterDirectory,
+        directory != home.cluster.path, let volume = try? await parent.volume()
+      {
+        await parts.processes.updateProcesses(in: directory, asking: volume)
       }
+      // Refresh the records even without calls, so that the copies on the disk stay up to date.
+      if parts.parent != nil { try? await parts.filesystem.core.refreshAncestors() }
     }
+    if round % Self.roundsPerHomeCheck == 0 { await self.restartIfClusterChanged() }
+    if round % Self.roundsPerParentCacheWrite == 0 { await parts.copies?.write(parts.filesystem, after: &self.written) }
   }
 
   private func restartIfClusterChanged() async {

@@ -15,7 +15,7 @@ extension Node {
       identity: identity.credential, key: identity.keys.signing,
       storingCluster: self.clusterStoringOwnCredential(server.context, server.components.member?.sectors),
       addresses: server.dialableAddresses,
-      logger: self.logger, followsMachine: self.configuration.detectsAddress)
+      jobs: server.context.jobs, logger: self.logger, followsMachine: self.configuration.detectsAddress)
   }
 
   /// The addresses at which other processes should dial this one. Waits until they are known; nil when they never will

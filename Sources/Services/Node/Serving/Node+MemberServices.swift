@@ -43,7 +43,7 @@ extension Node {
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
-        cluster, upkeep: parts.scrub, transfers: parts.transfers, release: Release.name,
+        cluster, upkeep: parts.scrub, transfers: parts.transfers, jobs: context.jobs, release: Release.name,
         clock: { WallClock.milliseconds() },
         askFormatLevel: askFormatLevel
       ) { warrant in

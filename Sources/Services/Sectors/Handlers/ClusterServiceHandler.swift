@@ -4,6 +4,7 @@ package import BlocktreeSchema
 package import GRPCCore
 internal import Inodes
 internal import SectorStore
+package import Support
 internal import SwiftProtobuf
 internal import Transport
 package import Trust
@@ -17,6 +18,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   /// Scrubs the store; nil if scrubbing is not available.
   private let maintenance: (any StoreMaintenance)?
   private let transfers: SnapshotTransfers?
+  private let jobs: JobMonitor
   private let askFormatLevel: FormatLevels.Query
   private let releaseVersion: String
   private let nowMilliseconds: @Sendable () -> UInt64
@@ -34,13 +36,14 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   ///     durable when the function returns.
   package init(
     _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, transfers: SnapshotTransfers? = nil,
-    release: String,
+    jobs: JobMonitor, release: String,
     clock: @escaping @Sendable () -> UInt64, askFormatLevel: @escaping FormatLevels.Query,
     recovered: @escaping @Sendable (RecoveryWarrant) async throws -> Void
   ) {
     self.cluster = cluster
     self.maintenance = upkeep
     self.transfers = transfers
+    self.jobs = jobs
     self.releaseVersion = release
     self.askFormatLevel = askFormatLevel
     self.nowMilliseconds = clock
@@ -50,7 +53,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   package func getStatus(
     request: Blocktree_V1_ClusterServiceGetStatusRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ClusterServiceGetStatusResponse {
-    _ = try self.cluster.roles.caller(context)
+    let caller = try self.cluster.roles.caller(context)
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
     self.transfers?.addReports(to: &response)
     response.release = self.releaseVersion
@@ -59,6 +62,17 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     if let maintenance {
       response.scrub = .init(maintenance.scrubStatus, generation: self.cluster.generation)
       response.storesSetAside = Array(maintenance.storesSetAside.prefix(Self.listedStoresSetAsideMax))
+    }
+    let failures: [JobMonitor.Failure] = self.jobs.failures
+    if failures.isEmpty { return response }
+    // Errors can name paths. A store that cannot tell its owner must still report its status.
+    let showsErrors: Bool = (try? await self.cluster.roles.mayMaintain(caller)) ?? false
+    response.failingJobs = failures.map { failure in
+      Blocktree_V1_ClusterFailingJob.with {
+        $0.name = failure.job
+        $0.durationSeconds = UInt32(clamping: failure.since.duration(to: .now).components.seconds)
+        if showsErrors { $0.lastError = failure.lastError }
+      }
     }
     return response
   }

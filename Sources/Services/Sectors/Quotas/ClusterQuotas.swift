@@ -4,7 +4,7 @@ internal import GRPCCore
 package import GRPCProtobuf
 package import Inodes
 package import SectorStore
-internal import Support
+package import Support
 internal import Transport
 package import Trust
 
@@ -133,19 +133,18 @@ package struct ClusterQuotas: Sendable {
   // MARK: Counting
 
   /// Counts the inodes that existed before a limit was set, while this member leads, until the task is cancelled.
-  package func runQuotaCounting() async {
+  package func runQuotaCounting(_ jobs: JobMonitor) async {
     while !Task.isCancelled {
-      do throws(SectorError) {
-        if self.mustCountForQuotas {
-          try await self.countNextInodesForQuotas()
-          // Let other changes pass between two steps.
-          try? await Task.sleep(for: Self.countingPause)
-          continue
-        }
-      } catch {
-        // The next round or the next leader continues.
+      let hasWork: Bool = self.mustCountForQuotas
+      let hasSucceeded: Bool = await jobs.attempt("counting files for quotas") {
+        if hasWork { try await self.countNextInodesForQuotas() }
       }
-      try? await ProcessWideTimer.next(every: .seconds(8), orWhen: { self.mustCountForQuotas })
+      if hasWork, hasSucceeded {
+        // Let other changes pass between two steps.
+        try? await Task.sleep(for: Self.countingPause)
+      } else {
+        try? await ProcessWideTimer.next(every: .seconds(8), orWhen: { self.mustCountForQuotas })
+      }
     }
   }
 

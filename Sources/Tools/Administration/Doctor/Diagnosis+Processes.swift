@@ -144,6 +144,20 @@ extension Diagnosis {
     return findings
   }
 
+  private static let failingJobsPerProcessMax: Int = 32
+
+  static func failingJobs(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.flatMap { process -> [Finding] in
+      (process.status?.failingJobs ?? []).prefix(self.failingJobsPerProcessMax).map { job -> Finding in
+        let since: String = Format.time(Timestamp(seconds: facts.now.seconds - Int64(job.durationSeconds), fraction: 0))
+        let problem: String = "\(job.name) has been failing on \(process.name) since \(since)"
+        return job.lastError.isEmpty
+          ? Finding(.warning, [process.name], problem, "an owner can see the error", "btrpc doctor")
+          : Finding(.warning, [process.name], "\(problem): \(job.lastError)", "fix the cause; the process retries")
+      }
+    }
+  }
+
   /// A larger difference means that a clock is wrong: clocks synchronised over the network differ by milliseconds.
   private static let clockDifferenceMax = Duration.seconds(2)
 

@@ -96,7 +96,7 @@ package struct Diagnosis: Sendable {
       ("reads.md", self.wrongClocks(facts)),
       ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
       ("clusters.md#the-place-of-the-leader", facts.processes.compactMap(Finding.init(distantLeader:))),
-      ("operating.md#what-is-wrong", self.tasks(facts)),
+      ("operating.md#what-is-wrong", self.tasks(facts) + self.failingJobs(facts)),
       ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),
       ("clusters.md#add-a-process", self.awaitingMembership(facts)),
       ("firewalls.md", self.relayedProcesses(facts)),

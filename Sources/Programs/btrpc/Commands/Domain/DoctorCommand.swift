@@ -19,6 +19,9 @@ struct DoctorCommand: AsyncParsableCommand {
       that only a relay reaches. Remarks cover anonymous access, exceeded quotas, and early deletions from the trash \
       in the last seven days. Only owners see quotas and tasks.
 
+      It names background jobs that have been failing for ten seconds, unless they only wait for a leader or another \
+      process. Only owners see the errors. Gateways and earlier releases report no jobs.
+
       It searches readable directories for processes for five seconds. Quotas and tasks that it could not list are \
       reported on standard error, or in JSON as omissions.
 
