@@ -2,24 +2,19 @@
 
 internal import Synchronization
 
-/// One actor, without its types: mailbox, turn, parent and children. Subclasses add messages and state.
+/// One actor, without its types: mailbox and turn. Subclasses add messages and state.
 ///
-/// An idle actor has no task. The first message starts a task that holds the turn until the mailbox is empty. A
-/// question to an idle actor with a synchronous handler does not need the task: the asker takes the turn and runs the
-/// handler itself. These calls do not nest, because a synchronous handler cannot ask, and telling never runs a handler.
+/// An idle actor has no task. The first message starts a task that holds the turn until the mailbox is empty.
 @usableFromInline class ActorCell: @unchecked Sendable {
   // Unchecked: constants and a mutex. Fields of subclasses are guarded by the turn.
   let number: UInt64
   @usableFromInline let runtime: ActorRuntime
-  /// nil if only the runtime supervises the actor.
-  let parent: ActorCell?
   let options: ActorOptions
   let state = Mutex(ActorCellState())
 
-  init(number: UInt64, runtime: ActorRuntime, parent: ActorCell?, options: ActorOptions) {
+  init(number: UInt64, runtime: ActorRuntime, options: ActorOptions) {
     self.number = number
     self.runtime = runtime
-    self.parent = parent
     self.options = options
   }
 
@@ -32,49 +27,25 @@ internal import Synchronization
 
   // MARK: For subclasses. The caller must hold the turn.
 
-  /// Whether the handler is async.
-  var isAsync: Bool { false }
-  func makeState() throws {}
-  /// Ends the actor's own state. Does nothing if there is none.
-  func dropState(_ reason: EndReason) {}
-  func handle(_ envelope: Envelope) throws {}
-  func handleAsync(_ envelope: Envelope) async throws {}
+  /// Ends the actor's own state.
+  func dropState() {}
+  func handle(_ envelope: Envelope) async throws {}
 
   // MARK: Messages
 
   /// Offers a message to the mailbox.
-  ///
-  /// - Parameter waits: whether the message may wait for room when the mailbox is full.
-  /// - Returns: why the message was rejected, or nil. The caller must tell its sender.
-  func post(_ envelope: Envelope, waits: Bool) -> SendError? {
-    let admission = self.state.withLock { $0.admit(envelope, waits: waits, by: self.options) }
-    return self.perform(admission)
-  }
-
-  /// Adds the notice that a watched actor has ended to the mailbox. Does nothing if this actor has ended.
-  func postEndNotice(_ envelope: Envelope) {
-    let admission = self.state.withLock { $0.admitEndNotice(envelope) }
-    _ = self.perform(admission)
-  }
-
-  private func perform(_ admission: ActorCellState.Admission) -> SendError? {
-    switch admission {
-    case .queued, .waiting: return nil
-    case .queuedForNewTask(let burst):
-      self.startTurnTask(burst)
-      return nil
-    case .refused(let error): return error
-    }
+  func post(_ envelope: Envelope) -> OfferResult {
+    let (result, taskNumber) = self.state.withLock { $0.admit(envelope, by: self.options) }
+    if let taskNumber { self.startTurnTask(taskNumber) }
+    return result
   }
 
   // MARK: The turn
 
   /// Starts the task that holds the turn from now on.
-  func startTurnTask(_ taskNumber: UInt32) {
+  private func startTurnTask(_ taskNumber: UInt32) {
     // Detached, so that handlers do not inherit the priority and the task-local values of the first sender.
     let task = Task.detached(executorPreference: self.runtime.executor) { await self.runStepsUntilIdle() }
-    // Only an async handler can react to cancellation.
-    guard self.isAsync else { return }
     let isEnding = self.state.withLock { state in
       guard state.isTurnTaken, state.turnTaskNumber == taskNumber else { return false }
       state.cancellableTurnTask = task
@@ -94,58 +65,20 @@ internal import Synchronization
       }
       count += 1
       switch self.state.withLock({ $0.nextStep() }) {
-      case .handle(let envelope, let sender):
-        sender?.resumeSender()
-        guard self.isStillWanted(envelope) else { continue }
+      case .handle(let envelope):
+        if let token = envelope.token, token.isAnsweredOrAbandoned { continue }
         do {
-          if self.isAsync { try await self.handleAsync(envelope) } else { try self.handle(envelope) }
+          try await self.handle(envelope)
         } catch {
-          self.recordHandlerError(error, at: envelope)
+          envelope.token?.setFallbackError(.failed)
+          self.stop()
         }
-      case .fail(let failure): self.handleFailure(failure)
-      case .scheduleRestart(let pause):
-        self.scheduleRestart(pause)
-        return
-      case .makeState: self.remakeState()
       case .end:
         self.end()
         return
       case .idle: return
       }
     }
-  }
-
-  /// Returns false if a message from the mailbox is obsolete: its sender has given up, or its watch was cancelled.
-  private func isStillWanted(_ envelope: Envelope) -> Bool {
-    if envelope.isCancelled { return false }
-    switch envelope.kind {
-    case .tell, .waiting: return true
-    case .ask(let token): return !token.isAnsweredOrAbandoned
-    case .notice(let watch):
-      let isWanted = watch.finishUnlessCancelled()
-      self.removeWatchOnOther(watch)
-      return isWanted
-    }
-  }
-
-  private func recordHandlerError(_ error: any Error, at envelope: Envelope) {
-    if case .ask(let token) = envelope.kind { token.setFallbackError(.failed) }
-    self.recordFailure(ActorFailure(error))
-  }
-
-  /// Records that a handler threw while its sender ran it.
-  @usableFromInline final func recordHandlerError(_ error: any Error, at token: AnyReplyToken) {
-    token.setFallbackError(.failed)
-    self.recordFailure(ActorFailure(error))
-  }
-
-  func recordFailure(_ failure: ActorFailure) {
-    if let burst = self.state.withLock({ $0.recordFailureAndClaimTurn(failure) }) { self.startTurnTask(burst) }
-  }
-
-  /// Takes the turn if the actor is idle, so that the sender can run the handler. Always false for async handlers.
-  @usableFromInline final func takeTurnIfIdle() -> Bool {
-    !self.isAsync && self.state.withLock { $0.takeTurnIfIdle() }
   }
 
   /// Runs `body` with the turn if the actor is idle, and returns its result; otherwise returns false.
@@ -155,8 +88,35 @@ internal import Synchronization
     return body()
   }
 
-  /// Returns the turn that was taken to run one handler on the sender's thread, or to make the first state.
-  @usableFromInline final func releaseTurn() {
-    if let burst = self.state.withLock({ $0.handOverTurn() }) { self.startTurnTask(burst) }
+  private func releaseTurn() {
+    if let taskNumber = self.state.withLock({ $0.handOverTurn() }) { self.startTurnTask(taskNumber) }
   }
+
+  // MARK: The end
+
+  /// Ends the actor after the current message, before all waiting ones. Returns at once.
+  func stop() {
+    let (task, taskNumber) = self.state.withLock { $0.stop() }
+    task?.cancel()
+    if let taskNumber { self.startTurnTask(taskNumber) }
+  }
+
+  /// Ends the actor. The caller must hold the turn.
+  private func end() {
+    var mailbox = self.state.withLock { $0.takeEnvelopes() }
+    while let envelope = mailbox.popFirst() { envelope.token?.refuse(.stopped) }
+    self.dropState()
+    // Leave the registry first: a notified observer must not find the actor there.
+    let waiters = self.runtime.registry.withLock { $0.removeTakingWaitersIfShutDown(self.number) }
+    let observers = self.state.withLock { $0.end() }
+    for observer in observers { observer.actorEnded() }
+    for waiter in waiters { waiter.actorEnded() }
+  }
+
+  /// Notifies the observer when this actor ends, or at once if it has ended.
+  func observe(_ observer: EndObserver) {
+    if !self.state.withLock({ $0.addObserver(observer) }) { observer.actorEnded() }
+  }
+
+  func stopObserving(_ observer: EndObserver) { self.state.withLock { $0.removeObserver(observer) } }
 }

@@ -11,7 +11,6 @@ internal import Synchronization
   /// Random at each start, so that addresses from an earlier start are not valid. Never zero.
   package let runID: UInt64
   package let limits: ActorLimits
-  package let deadLetters: DeadLetters
 
   let clock: any ActorClock
   let executor: (any TaskExecutor)?
@@ -31,7 +30,6 @@ internal import Synchronization
     self.processPath = process
     self.runID = incarnation ?? .random(in: 1 ... .max)
     self.limits = limits
-    self.deadLetters = DeadLetters(storedLettersMax: limits.deadLetterCountMax)
     self.clock = clock
     self.executor = executor
     self.timers = TimerDriver(clock: clock, executor: executor)
@@ -47,101 +45,29 @@ internal import Synchronization
 
   // MARK: Making actors
 
-  /// Spawns an actor.
-  ///
-  /// - Parameters:
-  ///   - name: finds the actor while it lives; 1 to 255 bytes without `/` and NUL.
-  ///   - make: makes the actor's state, now and at each restart.
+  /// Spawns an actor with the state that `make` returns.
   package func spawn<Behaviour: ActorBehaviour>(
-    named name: String? = nil, _ options: ActorOptions = .standard,
-    make: @escaping @Sendable (ActorContext<Behaviour.Message>) throws -> sending Behaviour
-  ) throws(SpawnError) -> ActorRef<Behaviour.Message> {
-    try self.spawn(named: name, options, parent: nil, make: make)
-  }
-
-  /// Spawns an actor whose handler is async.
-  ///
-  /// - Parameters: see the other `spawn`.
-  package func spawn<Behaviour: AsyncActorBehaviour>(
-    named name: String? = nil, _ options: ActorOptions = .standard,
-    make: @escaping @Sendable (ActorContext<Behaviour.Message>) throws -> sending Behaviour
-  ) throws(SpawnError) -> ActorRef<Behaviour.Message> {
-    try self.spawn(named: name, options, parent: nil, make: make)
-  }
-
-  func spawn<Behaviour: ActorBehaviour>(
-    named name: String?, _ options: ActorOptions, parent: ActorCell?,
-    make: @escaping @Sendable (ActorContext<Behaviour.Message>) throws -> sending Behaviour
+    _ options: ActorOptions = .standard, make: @Sendable () -> sending Behaviour
   ) throws(SpawnError) -> ActorRef<Behaviour.Message> {
     let number = self.registry.withLock { $0.newNumber() }
-    let cell = SyncActorCell(number: number, runtime: self, parent: parent, options: options, make: make)
-    return try self.start(cell, named: name)
-  }
-
-  func spawn<Behaviour: AsyncActorBehaviour>(
-    named name: String?, _ options: ActorOptions, parent: ActorCell?,
-    make: @escaping @Sendable (ActorContext<Behaviour.Message>) throws -> sending Behaviour
-  ) throws(SpawnError) -> ActorRef<Behaviour.Message> {
-    let number = self.registry.withLock { $0.newNumber() }
-    let cell = AsyncActorCell(number: number, runtime: self, parent: parent, options: options, make: make)
-    return try self.start(cell, named: name)
-  }
-
-  private func start<Message: Sendable>(
-    _ cell: TypedActorCell<Message>, named name: String?
-  ) throws(SpawnError) -> ActorRef<Message> {
-    let ref = ActorRef(cell: cell)
-    if let name {
-      guard Self.isValidName(name) else { throw .nameInvalid }
-      cell.state.withLock { $0.ensureRareFields().name = name }
-    }
+    let cell = BehaviourCell(make(), number: number, runtime: self, options: options)
     // Swift cannot infer a typed `throws` through `withLock`, so the closure returns the error as a value.
     let refusal = self.registry.withLock { registry -> SpawnError? in
       do throws(SpawnError) {
-        try registry.add(cell, name: name, countMax: self.limits.actorCountMax)
+        try registry.add(cell, countMax: self.limits.actorCountMax)
         return nil
       } catch {
         return error
       }
     }
     if let refusal { throw refusal }
-    // Other code can find the actor from here on. It handles nothing yet: the turn is taken until its state is made.
-    if let parent = cell.parent, !parent.state.withLock({ $0.addChild(cell) }) {
-      cell.stop(.parentEnded)
-      cell.end()
-      throw .parentEnded
-    }
-    do {
-      try cell.makeState()
-    } catch {
-      let failure = ActorFailure(error)
-      cell.stop(.failed(failure))
-      cell.end()
-      throw .failed(failure)
-    }
-    cell.releaseTurn()
-    return ref
-  }
-
-  private static func isValidName(_ name: String) -> Bool {
-    (1...ActorLimits.nameByteCountMax).contains(name.utf8.count) && !name.utf8.contains(UInt8(ascii: "/"))
-      && !name.utf8.contains(0)
+    return ActorRef(cell: cell)
   }
 
   // MARK: Finding actors
 
   /// Number of actors, including those that are ending.
   package var actorCount: Int { self.registry.withLock { $0.count } }
-
-  /// The living actor with that name.
-  package func actor(named name: String) -> AnyActorRef? {
-    self.registry.withLock { $0.cell(named: name) }.map(AnyActorRef.init(cell:))
-  }
-
-  /// The living actor with that name, if it takes messages of this type.
-  package func actor<Message: Sendable>(named name: String, taking type: Message.Type) -> ActorRef<Message>? {
-    self.actor(named: name)?.taking(type)
-  }
 
   /// The living actor with that address.
   package func actor(at address: ActorAddress) -> AnyActorRef? {
@@ -156,8 +82,8 @@ internal import Synchronization
   package func shutdown() async {
     let waiter = EndWaiter()
     let (cells, waiters) = self.registry.withLock { $0.beginShutdown(waiter) }
-    for cell in cells { cell.stop(.shutDown) }
-    for waiter in waiters { waiter.actorEnded(.shutDown) }
+    for cell in cells { cell.stop() }
+    for waiter in waiters { waiter.actorEnded() }
     // Wait even if the caller is cancelled: a shutdown cannot be undone.
     await waiter.waitIgnoringCancellation()
     await self.timers.close()

@@ -19,12 +19,6 @@ package struct ActorTime: Hashable, Comparable, Sendable {
     guard overflow else { return ActorTime(nanoseconds: sum) }
     return ActorTime(nanoseconds: duration < .zero ? .min : .max)
   }
-
-  /// The time from this moment to the other one.
-  package func duration(to other: ActorTime) -> Duration {
-    let (difference, overflow) = other.elapsedNanoseconds.subtractingReportingOverflow(self.elapsedNanoseconds)
-    return .nanoseconds(overflow ? (other > self ? .max : .min) : difference)
-  }
 }
 
 /// The time source of a runtime. Tests supply their own.

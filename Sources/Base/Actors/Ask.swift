@@ -6,11 +6,11 @@
 /// dropped without an answer, the asker gets `AskError.unanswered`, or `failed` if the handler threw.
 @usableFromInline package struct Ask<Request: Sendable, Reply: Sendable>: Sendable {
   @usableFromInline package let request: Request
-  @usableFromInline let token: ReplyToken<Reply>
+  @usableFromInline let token: ReplyToken
 
-  @inlinable init(_ request: Request, _ token: ReplyToken<Reply>) {
+  @inlinable init(_ request: Request, replyingTo sink: ReplySink<Reply>) {
     self.request = request
-    self.token = token
+    self.token = ReplyToken(to: sink)
   }
 
   /// Answers the question.
@@ -18,11 +18,11 @@
   /// - Returns: false if the asker has given up, or the question was answered already.
   @inlinable
   @discardableResult
-  package func reply(_ reply: Reply) -> Bool { self.token.answer(.success(reply)) }
-
-  /// Tells the asker that there will be no answer.
-  @discardableResult
-  package func refuse() -> Bool { self.token.answer(.failure(.refused)) }
+  package func reply(_ reply: Reply) -> Bool {
+    guard let sink = self.token.takeSink() else { return false }
+    // The cast is safe: `init` accepts only sinks of this type.
+    return unsafeDowncast(sink, to: ReplySink<Reply>.self).complete(.success(reply))
+  }
 
   /// Whether an answer would be ignored: the question timed out, was cancelled, or has an answer already.
   package var isAnsweredOrAbandoned: Bool { self.token.isAnsweredOrAbandoned }

@@ -4,36 +4,21 @@
 ///
 /// A mailbox is a linked list of these objects, so that an empty one takes no memory.
 class Envelope: @unchecked Sendable {
-  // Unchecked: `message` and `kind` never change. `next` and `isCancelled` have one owner at a time: first the sender,
-  // then the lock of the cell, then the handler.
-  let kind: Kind
+  // Unchecked: only `next` changes, under the lock of the cell, or after the queue has left the cell.
+  /// nil unless the message is a question.
+  let token: ReplyToken?
   fileprivate(set) var next: Envelope?
-  /// The sender was cancelled before the mailbox had room.
-  var isCancelled = false
 
-  enum Kind: Sendable {
-    case tell
-    /// A message whose sender waits for room.
-    case waiting(SendWaiter)
-    case ask(AnyReplyToken)
-    case notice(Watch)
-  }
-
-  init(_ kind: Kind) { self.kind = kind }
-
-  /// The name of the message's type, for dead letters.
-  var typeName: String { "" }
+  init(token: ReplyToken?) { self.token = token }
 }
 
 final class TypedEnvelope<Message: Sendable>: Envelope, @unchecked Sendable {
   let message: Message
 
-  init(_ message: Message, _ kind: Kind) {
+  init(_ message: Message, token: ReplyToken?) {
     self.message = message
-    super.init(kind)
+    super.init(token: token)
   }
-
-  override var typeName: String { String(reflecting: Message.self) }
 }
 
 /// A queue of messages. Remove them one by one: releasing a long linked list at once would overflow the stack.

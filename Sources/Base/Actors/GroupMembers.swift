@@ -3,20 +3,17 @@
 internal import Synchronization
 
 /// The members of a group, without their message type. Choosing a member needs no generic code, which is slow when it
-/// is not specialised; see `AnyReplyToken`.
+/// is not specialised; see `ReplyToken`.
 final class GroupMembers: Sendable {
   private struct BalancingState {
     var cells: [ActorCell] = []
-    var next = 0
     var random: ActorRandom
   }
 
-  private let balance: GroupBalance
   private let countMax: Int
   private let state: Mutex<BalancingState>
 
-  init(in runtime: ActorRuntime, balance: GroupBalance) {
-    self.balance = balance
+  init(in runtime: ActorRuntime) {
     self.countMax = runtime.limits.groupMemberCountMax
     self.state = Mutex(BalancingState(random: ActorRandom(seed: runtime.newSeed())))
   }
@@ -33,7 +30,7 @@ final class GroupMembers: Sendable {
     }
     guard let added else { throw .tooManyMembers }
     // If the member has ended already, this calls back at once.
-    if added { member.observe(EndCallback { [weak self] _ in self?.leave(member) }) }
+    if added { member.observe(EndCallback { [weak self] in self?.leave(member) }) }
   }
 
   func leave(_ member: ActorCell) { self.state.withLock { $0.cells.removeAll { $0 === member } } }
@@ -43,36 +40,12 @@ final class GroupMembers: Sendable {
     let (cells, first, second) = self.state.withLock { state -> ([ActorCell], Int, Int) in
       let count = state.cells.count
       guard count > 1 else { return (state.cells, 0, 0) }
-      switch self.balance {
-      case .roundRobin:
-        let first = state.next % count
-        state.next = (first + 1) % count
-        return (state.cells, first, first)
-      case .fewestWaitingOfTwo:
-        let first = Int.random(in: 0..<count, using: &state.random)
-        let other = Int.random(in: 0..<(count - 1), using: &state.random)
-        return (state.cells, first, other < first ? other : other + 1)
-      }
+      let first = Int.random(in: 0..<count, using: &state.random)
+      let other = Int.random(in: 0..<(count - 1), using: &state.random)
+      return (state.cells, first, other < first ? other : other + 1)
     }
     guard cells.count > 1 else { return cells }
-    let start =
-      first == second || cells[first].pendingMessageCount <= cells[second].pendingMessageCount ? first : second
+    let start = cells[first].pendingMessageCount <= cells[second].pendingMessageCount ? first : second
     return Array(cells[start...] + cells[..<start])
-  }
-
-  /// The member that gets the next question.
-  var cellForNextAsk: ActorCell? { self.membersInOfferOrder().first { !$0.isEndingOrEnded } }
-
-  /// Sends to the first member that has room.
-  func offer(_ envelope: Envelope) -> SendError? {
-    var error = SendError.noMember
-    for cell in self.membersInOfferOrder() {
-      switch cell.post(envelope, waits: false) {
-      case nil: return nil
-      case .mailboxFull?: error = .mailboxFull
-      case .stopped?, .cancelled?, .noMember?: break
-      }
-    }
-    return error
   }
 }

@@ -42,9 +42,7 @@ extension ActorRef {
     guard patience > .zero else { return handle(.failure(.expired)) }
     let handler = ReplyCallback(self.cell.runtime, handle)
     self.cell.runtime.arm(handler, within: patience)
-    // Only the message retains the token, so that dropping the message tells the asker that there will be no answer.
-    let token = ReplyToken(to: handler)
-    self.cell.post(message(Ask(request, token)), asking: token)
+    self.post(request, as: message, replyingTo: handler)
   }
 }
 
@@ -54,15 +52,4 @@ extension ActorRuntime {
   }
 
   @usableFromInline func disarm(_ sink: AnyReplySink) { self.timers.disarm(sink) }
-}
-
-extension BalancedActorGroup {
-  /// Asks a member, and passes the answer to a closure; `noMember` if the group is empty.
-  @inlinable package func ask<Request: Sendable, Reply: Sendable>(
-    _ request: Request, within patience: Duration, as message: (Ask<Request, Reply>) -> Message,
-    then handle: @escaping @Sendable (Result<Reply, AskError>) -> Void
-  ) {
-    guard let member = self.memberForNextAsk else { return handle(.failure(.noMember)) }
-    member.ask(request, within: patience, as: message, then: handle)
-  }
 }

@@ -7,155 +7,33 @@ private import Synchronization
 ///
 /// The decisions are made here, without generic types: generic code that is not specialised looks up type metadata
 /// again and again, which took most of the time of a question.
-@usableFromInline class AnyReplyToken: @unchecked Sendable {
-  // Unchecked: all state is in the mutex.
-  private enum Stage {
-    /// The asker has not begun to wait.
-    case open
-    /// An answer is being written. The asker may be waiting already.
-    case answering(AnyReplySink?)
-    /// The answer is ready, and the asker has not begun to wait.
-    case answered
-    case awaited(AnyReplySink)
-    case closed
-  }
-
+@usableFromInline final class ReplyToken: Sendable {
   private struct State {
-    var stage: Stage
-    var fallback = AskError.unanswered
+    /// nil after the first answer.
+    var sink: AnyReplySink?
+    var fallback: AskError = .unanswered
   }
 
   private let state: Mutex<State>
 
-  @usableFromInline init() { self.state = Mutex(State(stage: .open)) }
-
-  /// Sends the answer to `sink`.
-  @usableFromInline init(to sink: AnyReplySink) { self.state = Mutex(State(stage: .awaited(sink))) }
+  @usableFromInline init(to sink: AnyReplySink) { self.state = Mutex(State(sink: sink)) }
 
   deinit {
-    let (stage, fallback) = self.state.withLock { ($0.stage, $0.fallback) }
-    if case .awaited(let sink) = stage { sink.fail(fallback) }
+    let (sink, fallback) = self.state.withLock { ($0.sink, $0.fallback) }
+    sink?.fail(fallback)
   }
 
   /// Whether an answer would be ignored: the asker has given up, or there is an answer already.
-  @usableFromInline var isAnsweredOrAbandoned: Bool {
-    let (sink, isClosed) = self.state.withLock { state -> (AnyReplySink?, Bool) in
-      switch state.stage {
-      case .open: (nil, false)
-      case .awaited(let sink): (sink, false)
-      case .answering, .answered, .closed: (nil, true)
-      }
-    }
-    return isClosed || sink?.isCompleted ?? false
-  }
+  var isAnsweredOrAbandoned: Bool { self.state.withLock { $0.sink }?.isCompleted ?? true }
 
   /// Sets the error that the asker gets if no answer comes.
-  @usableFromInline func setFallbackError(_ error: AskError) { self.state.withLock { $0.fallback = error } }
+  func setFallbackError(_ error: AskError) { self.state.withLock { $0.fallback = error } }
 
   /// Answers with an error, unless there is an answer already.
-  @usableFromInline func refuse(_ error: AskError) {}
+  func refuse(_ error: AskError) { self.takeSink()?.fail(error) }
 
-  @usableFromInline enum AnswerDelivery: Sendable {
-    case none
-    /// Store the answer, then call `markAnswerStored`.
-    case store
-    case send(AnyReplySink)
-  }
-
-  /// Decides how to deliver an answer. Only the first caller gets something to do.
-  @usableFromInline final func claimAnswer() -> AnswerDelivery {
-    self.state.withLock { state in
-      switch state.stage {
-      case .open:
-        state.stage = .answering(nil)
-        return .store
-      case .awaited(let sink):
-        state.stage = .closed
-        return .send(sink)
-      case .answering, .answered, .closed: return .none
-      }
-    }
-  }
-
-  /// Records that the answer is stored.
-  ///
-  /// - Returns: the sink to send the answer to, if the asker has begun to wait meanwhile.
-  @usableFromInline final func markAnswerStored() -> AnyReplySink? {
-    self.state.withLock { state in
-      guard case .answering(let sink) = state.stage else { return nil }
-      state.stage = sink == nil ? .answered : .closed
-      return sink
-    }
-  }
-
-  /// Whether the answer is stored. The asker checks this once before it waits.
-  @usableFromInline final var isAnswerStored: Bool {
-    self.state.withLock { state in
-      if case .answered = state.stage { true } else { false }
-    }
-  }
-
-  /// Registers where the asker waits.
-  ///
-  /// - Returns: false if the answer is stored already.
-  @usableFromInline final func startWaiting(at sink: AnyReplySink) -> Bool {
-    self.state.withLock { state in
-      switch state.stage {
-      case .open: state.stage = .awaited(sink)
-      case .answering: state.stage = .answering(sink)
-      case .answered, .awaited, .closed: return false
-      }
-      return true
-    }
-  }
-}
-
-@usableFromInline final class ReplyToken<Reply: Sendable>: AnyReplyToken, @unchecked Sendable {
-  // Unchecked: written once, by the holder of the claim, before the stage becomes `answered`; only read after that.
-  @usableFromInline var result: Result<Reply, AskError>?
-
-  @inlinable override init() {
-    self.result = nil
-    super.init()
-  }
-
-  @inlinable init(to sink: ReplySink<Reply>) {
-    self.result = nil
-    super.init(to: sink)
-  }
-
-  /// - Returns: false if the asker has given up, or the question was answered already.
-  @inlinable func answer(_ result: Result<Reply, AskError>) -> Bool {
-    switch self.claimAnswer() {
-    case .none: return false
-    case .store:
-      self.result = result
-      guard let sink = self.markAnswerStored() else { return true }
-      return Self.typed(sink).complete(result)
-    case .send(let sink): return Self.typed(sink).complete(result)
-    }
-  }
-
-  /// The cast is safe: `init(to:)` and `answerOrWaiter` accept only sinks of this type.
-  @inlinable static func typed(_ sink: AnyReplySink) -> ReplySink<Reply> {
-    unsafeDowncast(sink, to: ReplySink<Reply>.self)
-  }
-
-  @usableFromInline override func refuse(_ error: AskError) { _ = self.answer(.failure(error)) }
-
-  @usableFromInline enum AnswerOrWaiter {
-    case done(Result<Reply, AskError>)
-    case waiting(ReplyWaiter<Reply>)
-  }
-
-  /// Returns the answer if it is ready, otherwise the waiter for it. Call it once.
-  @inlinable func answerOrWaiter(in runtime: ActorRuntime) -> AnswerOrWaiter {
-    if !self.isAnswerStored {
-      let waiter = ReplyWaiter<Reply>(runtime: runtime)
-      if self.startWaiting(at: waiter) { return .waiting(waiter) }
-    }
-    return .done(self.result ?? .failure(.unanswered))
-  }
+  /// Returns the receiver of the answer, to the first caller only.
+  @usableFromInline func takeSink() -> AnyReplySink? { self.state.withLock { $0.sink.take() } }
 }
 
 /// Receives the answer to a question. This base class does not know the answer's type.

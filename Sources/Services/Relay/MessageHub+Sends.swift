@@ -108,8 +108,6 @@ extension MessageError {
     case .stopped, .failed, .unanswered, .cancelled: self = .stopped
     case .expired: self = .expired
     case .mailboxFull: self = .mailboxFull
-    case .noMember: self = .noSuchService
-    case .refused: self = .refused("")
     }
   }
 }

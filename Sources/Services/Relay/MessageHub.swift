@@ -100,7 +100,7 @@ package final class MessageHub: Sendable {
     defer { self.end(program) }
     let options = ActorOptions(mailboxCountMax: MessageLimits.mailboxMessageCountMax, waitingSenderCountMax: 1)
     let actor: ActorRef<MailboxMessage>
-    do { actor = try self.runtime.spawn(options, make: { _ in ProgramActor(attachedProgram: program) }) } catch {
+    do { actor = try self.runtime.spawn(options, make: { ProgramActor(attachedProgram: program) }) } catch {
       throw MessageError.stopped
     }
     try self.joinGroups(actor, program, services)
@@ -291,7 +291,7 @@ package final class MessageHub: Sendable {
     }
     defer { withExtendedLifetime(watch) {} }
     await withTaskGroup(of: Void.self) { group in
-      for actor in actors { group.addTask { _ = try? await actor.waitForEnd() } }
+      for actor in actors { group.addTask { try? await actor.waitForEnd() } }
       group.addTask { try? await Task.sleep(for: patience) }
       await group.next()
       group.cancelAll()

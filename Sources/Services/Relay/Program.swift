@@ -155,12 +155,12 @@ final class Program: Sendable {
 }
 
 /// The actor of a program. Messages for the program wait in its mailbox.
-struct ProgramActor: AsyncActorBehaviour {
+struct ProgramActor: ActorBehaviour {
   let attachedProgram: Program
 
   mutating func receive(_ message: MailboxMessage, in _: ActorContext<MailboxMessage>) async throws {
     try await self.attachedProgram.deliver(message)
   }
 
-  mutating func end(_: EndReason) { self.attachedProgram.end() }
+  mutating func end() { self.attachedProgram.end() }
 }

@@ -7,21 +7,9 @@ import Testing
 struct AskTests {
   let world = World()
 
-  @Test("An idle actor answers on the caller's own thread")
-  func inline() throws {
-    let actor = try self.world.runtime.spawn { _ in Counter() }
-    actor.tell(.add(40))
-    self.world.settle()
-    let before = self.world.executor.count
-    let asked = self.world.start { try await actor.ask(2, as: Counter.Message.sum) }
-    #expect(asked.value == 42)
-    #expect(self.world.executor.count == before + 1, "the asker's own job, and no other")
-    #expect(self.world.shutdown())
-  }
-
   @Test("A question is handled after earlier messages")
   func order() throws {
-    let actor = try self.world.runtime.spawn { _ in Counter() }
+    let actor = try self.world.runtime.spawn { Counter() }
     let asked = self.world.start {
       for _ in 0..<3 { actor.tell(.add(1)) }
       return try await actor.ask(0, as: Counter.Message.sum)
@@ -33,7 +21,7 @@ struct AskTests {
   @Test("An actor can answer later, once")
   func later() throws {
     let kept = Log<Ask<Int, Int>>()
-    let actor = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { ask, _ in kept.add(ask) } }
+    let actor = try self.world.runtime.spawn { Script<Ask<Int, Int>> { ask, _ in kept.add(ask) } }
     let asked = self.world.start { try await actor.ask(1) }
     #expect(asked.result == nil)
     let ask = try #require(kept.entries.first)
@@ -48,7 +36,7 @@ struct AskTests {
 
   @Test("If an actor answers twice, the first answer counts")
   func twice() throws {
-    let actor = try self.world.runtime.spawn { _ in
+    let actor = try self.world.runtime.spawn {
       Script<Ask<Int, Int>> { ask, _ in
         #expect(ask.reply(1))
         #expect(!ask.reply(2))
@@ -60,8 +48,8 @@ struct AskTests {
 
   @Test("A question can be forwarded to another actor")
   func forwarded() throws {
-    let last = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { ask, _ in ask.reply(ask.request * 2) } }
-    let first = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { ask, _ in last.tell(ask) } }
+    let last = try self.world.runtime.spawn { Script<Ask<Int, Int>> { ask, _ in ask.reply(ask.request * 2) } }
+    let first = try self.world.runtime.spawn { Script<Ask<Int, Int>> { ask, _ in last.tell(ask) } }
     #expect(self.world.start { try await first.ask(21) }.value == 42)
     // If the forwarded question is lost, the caller gets an error.
     last.stop()
@@ -73,8 +61,8 @@ struct AskTests {
   @Test("An expired question fails and is not handled any more")
   func expired() throws {
     let (gate, log) = (Gate(), Log<Int>())
-    let actor = try self.world.runtime.spawn { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         log.add(ask.request)
         ask.reply(ask.request)
@@ -91,14 +79,13 @@ struct AskTests {
     self.world.settle()
     #expect(first.value == 1)
     #expect(log.entries == [1])
-    #expect(self.world.runtime.deadLetters.totalCount == 0)
     #expect(self.world.shutdown())
   }
 
   @Test("A question without any time is not sent")
   func noTime() throws {
     let log = Log<Int>()
-    let actor = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { ask, _ in log.add(ask.request) } }
+    let actor = try self.world.runtime.spawn { Script<Ask<Int, Int>> { ask, _ in log.add(ask.request) } }
     #expect(self.world.start { try await actor.ask(1, within: .zero) }.error as? AskError == .expired)
     #expect(log.entries.isEmpty)
     #expect(self.world.shutdown())
@@ -107,8 +94,8 @@ struct AskTests {
   @Test("The question of a cancelled task is not handled any more")
   func cancelled() throws {
     let (gate, log) = (Gate(), Log<Int>())
-    let actor = try self.world.runtime.spawn { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         log.add(ask.request)
         ask.reply(ask.request)
@@ -126,45 +113,31 @@ struct AskTests {
     #expect(self.world.shutdown())
   }
 
-  @Test("Failing, dropping and refusing a question give different errors")
+  @Test("Failing and dropping a question give different errors")
   func noAnswer() throws {
-    let actor = try self.world.runtime.spawn(restarting()) { _ in Counter() }
+    let actor = try self.world.runtime.spawn { Counter() }
     #expect(self.world.start { try await actor.ask(1, as: Counter.Message.failAt) }.error as? AskError == .failed)
-    self.world.advance(by: .milliseconds(200))
-    // Behind another message, so that it is not handled on the caller's thread.
-    let queued = self.world.start {
-      actor.tell(.add(1))
-      return try await actor.ask(1, as: Counter.Message.failAt)
-    }
-    #expect(queued.error as? AskError == .failed)
-    let dropping = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { _, _ in } }
+    let dropping = try self.world.runtime.spawn { Script<Ask<Int, Int>> { _, _ in } }
     #expect(self.world.start { try await dropping.ask(1) }.error as? AskError == .unanswered)
-    let refusing = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { ask, _ in ask.refuse() } }
-    #expect(self.world.start { try await refusing.ask(1) }.error as? AskError == .refused)
     #expect(self.world.shutdown())
   }
 
-  @Test("A kept question fails when the actor ends or restarts")
+  @Test("A kept question fails when the actor ends")
   func keptToTheEnd() throws {
-    let actor = try self.world.runtime.spawn(restarting()) { _ in Counter() }
-    let first = self.world.start { try await actor.ask(1, as: Counter.Message.keep) }
-    actor.tell(.fail)
-    self.world.settle()
-    #expect(first.error as? AskError == .unanswered)
-    self.world.advance(by: .milliseconds(200))
-    let second = self.world.start { try await actor.ask(1, as: Counter.Message.keep) }
-    #expect(second.result == nil)
+    let actor = try self.world.runtime.spawn { Counter() }
+    let asked = self.world.start { try await actor.ask(1, as: Counter.Message.keep) }
+    #expect(asked.result == nil)
     actor.stop()
     self.world.settle()
-    #expect(second.error as? AskError == .unanswered)
+    #expect(asked.error as? AskError == .unanswered)
     #expect(self.world.shutdown())
   }
 
-  @Test("A question in the mailbox of an ending actor fails, and is not a dead letter")
+  @Test("A question in the mailbox of an ending actor fails")
   func stopped() throws {
     let gate = Gate()
-    let actor = try self.world.runtime.spawn(ActorOptions(mailboxCountMax: 1)) { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn(ActorOptions(mailboxCountMax: 1)) {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         ask.reply(ask.request)
       }
@@ -178,15 +151,14 @@ struct AskTests {
     #expect(asked[1].error as? AskError == .stopped)
     #expect(asked[2].error as? AskError == .stopped)
     #expect(self.world.start { try await actor.ask(4) }.error as? AskError == .stopped)
-    #expect(self.world.runtime.deadLetters.totalCount == 0)
     #expect(self.world.shutdown())
   }
 
   @Test("A question waits for space in a full mailbox, and fails if too many senders wait")
   func full() throws {
     let gate = Gate()
-    let actor = try self.world.runtime.spawn(ActorOptions(mailboxCountMax: 1, waitingSenderCountMax: 1)) { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn(ActorOptions(mailboxCountMax: 1, waitingSenderCountMax: 1)) {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         ask.reply(ask.request)
       }
@@ -199,35 +171,11 @@ struct AskTests {
     #expect(self.world.shutdown())
   }
 
-  @Test("A question of an actor to itself waits in the mailbox like any other")
-  func ofItself() throws {
-    // The handler would wait for itself forever, so the timeout must end the question.
-    let log = Log<AskError?>()
-    let actor = try self.world.runtime.spawn { _ in
-      AsyncScript<Ask<Int, Int>> { ask, context in
-        if ask.request > 0 {
-          do throws(AskError) {
-            _ = try await context.ref.ask(ask.request - 1, within: .seconds(1))
-          } catch {
-            log.add(error)
-          }
-        }
-        ask.reply(ask.request)
-      }
-    }
-    let asked = self.world.start { try await actor.ask(1) }
-    #expect(asked.result == nil)
-    self.world.advance(by: .milliseconds(1_010))
-    #expect(asked.value == 1)
-    #expect(log.entries == [.expired])
-    #expect(self.world.shutdown())
-  }
-
   @Test("An async handler does not end with its caller")
   func asyncHandlerIsItsOwn() throws {
     let (gate, log) = (Gate(), Log<Bool>())
-    let actor = try self.world.runtime.spawn { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         log.add(Task.isCancelled)
       }
@@ -250,7 +198,7 @@ struct HandledAskTests {
   @Test("Each callback runs once, in the order of the questions")
   func answered() throws {
     let answers = Log<Result<Int, AskError>>()
-    let actor = try self.world.runtime.spawn { _ in Counter() }
+    let actor = try self.world.runtime.spawn { Counter() }
     for number in 1...3 {
       actor.tell(.add(1))
       actor.ask(number * 10, within: .seconds(1), as: Counter.Message.sum) { answers.add($0) }
@@ -265,8 +213,8 @@ struct HandledAskTests {
   @Test("An expired question fails and is not handled any more")
   func expired() throws {
     let (gate, log, answers) = (Gate(), Log<Int>(), Log<Result<Int, AskError>>())
-    let actor = try self.world.runtime.spawn { _ in
-      AsyncScript<Ask<Int, Int>> { ask, _ in
+    let actor = try self.world.runtime.spawn {
+      Script<Ask<Int, Int>> { ask, _ in
         await gate.pass()
         log.add(ask.request)
         ask.reply(ask.request)
@@ -285,19 +233,16 @@ struct HandledAskTests {
     #expect(self.world.shutdown())
   }
 
-  @Test("The error says whether the actor does not exist, dropped the question or has ended")
+  @Test("The error says whether the actor dropped the question or has ended")
   func noAnswer() throws {
     let answers = Log<Result<Int, AskError>>()
-    let group = BalancedActorGroup<Ask<Int, Int>>(in: self.world.runtime)
-    group.ask(1, within: .seconds(1), as: { $0 }) { answers.add($0) }
-    let actor = try self.world.runtime.spawn { _ in Script<Ask<Int, Int>> { _, _ in } }
-    try group.join(actor)
-    group.ask(1, within: .seconds(1), as: { $0 }) { answers.add($0) }
+    let actor = try self.world.runtime.spawn { Script<Ask<Int, Int>> { _, _ in } }
+    actor.ask(1, within: .seconds(1), as: { $0 }) { answers.add($0) }
     self.world.settle()
     actor.stop()
     self.world.settle()
     actor.ask(1, within: .seconds(1), as: { $0 }) { answers.add($0) }
-    #expect(answers.entries == [.failure(.noMember), .failure(.unanswered), .failure(.stopped)])
+    #expect(answers.entries == [.failure(.unanswered), .failure(.stopped)])
     #expect(self.world.shutdown())
   }
 }

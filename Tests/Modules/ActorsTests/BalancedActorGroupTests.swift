@@ -7,23 +7,10 @@ import Testing
 struct BalancedActorGroupTests {
   let world = World()
 
-  func members(_ count: Int, _ log: Log<Int>, _ options: ActorOptions = .standard) throws -> [ActorRef<Int>] {
+  func members(_ count: Int, _ log: Log<Int>) throws -> [ActorRef<Int>] {
     try (0..<count).map { index in
-      try self.world.runtime.spawn(options) { _ in Script<Int> { _, _ in log.add(index) } }
+      try self.world.runtime.spawn { Script<Int> { _, _ in log.add(index) } }
     }
-  }
-
-  @Test("A group sends to its members in turn")
-  func roundRobin() throws {
-    let log = Log<Int>()
-    let group = BalancedActorGroup<Int>(in: self.world.runtime, balance: .roundRobin)
-    for member in try self.members(3, log) { try group.join(member) }
-    for _ in 0..<7 {
-      #expect(group.offer(0) == .accepted)
-      self.world.settle()
-    }
-    #expect(log.entries == [0, 1, 2, 0, 1, 2, 0])
-    #expect(self.world.shutdown())
   }
 
   @Test("Of two members, the one with fewer waiting messages gets the next one")
@@ -33,7 +20,7 @@ struct BalancedActorGroupTests {
     let members = try self.members(2, log)
     for member in members { try group.join(member) }
     for _ in 0..<10 { members[0].tell(0) }
-    for _ in 0..<9 { #expect(group.offer(0) == .accepted) }
+    for _ in 0..<9 { #expect(group.membersInOfferOrder.first?.offer(0) == .accepted) }
     // With two members, both are always compared.
     #expect(members.map(\.pendingMessageCount) == [11, 10])
     self.world.settle()
@@ -46,7 +33,7 @@ struct BalancedActorGroupTests {
     let group = BalancedActorGroup<Int>(in: self.world.runtime)
     let members = try self.members(8, log)
     for member in members { try group.join(member) }
-    for _ in 0..<800 { #expect(group.offer(0) == .accepted) }
+    for _ in 0..<800 { #expect(group.membersInOfferOrder.first?.offer(0) == .accepted) }
     // Choosing the better of two random members keeps the fullest one close to the mean. A single random choice would
     // leave it about twenty above.
     #expect(members.allSatisfy { (90...110).contains($0.pendingMessageCount) })
@@ -57,7 +44,7 @@ struct BalancedActorGroupTests {
   @Test("Members that end or leave are dropped, and no member is added twice")
   func leaving() throws {
     let log = Log<Int>()
-    let group = BalancedActorGroup<Int>(in: self.world.runtime, balance: .roundRobin)
+    let group = BalancedActorGroup<Int>(in: self.world.runtime)
     let members = try self.members(3, log)
     for member in members + members { try group.join(member) }
     #expect(group.members == members)
@@ -65,29 +52,26 @@ struct BalancedActorGroupTests {
     self.world.settle()
     group.leave(members[1])
     #expect(group.members == [members[2]])
-    #expect(group.offer(0) == .accepted)
+    #expect(group.membersInOfferOrder.first?.offer(0) == .accepted)
     self.world.settle()
     #expect(log.entries == [2])
     try group.join(members[0])
     #expect(group.members == [members[2]], "it has ended")
     members[2].stop()
     self.world.settle()
-    #expect(group.offer(0) == .stopped)
-    #expect(self.world.start { try await group.sendToOneMember(0) }.error as? SendError == .noMember)
+    #expect(group.membersInOfferOrder.isEmpty)
     #expect(self.world.shutdown())
   }
 
-  @Test("Full members are skipped, and the group is full when all members are")
-  func full() throws {
-    let log = Log<Int>()
+  @Test("The order of offers has each member once")
+  func order() throws {
     let group = BalancedActorGroup<Int>(in: self.world.runtime)
-    for member in try self.members(3, log, ActorOptions(mailboxCountMax: 2)) { try group.join(member) }
-    for _ in 0..<6 { #expect(group.offer(0) == .accepted) }
-    #expect(group.offer(0) == .full)
-    // A sender may wait for space.
-    let sender = self.world.start { try await group.sendToOneMember(0) }
-    #expect(sender.value != nil)
-    #expect(log.entries.count == 7)
+    let members = try self.members(3, Log())
+    for member in members { try group.join(member) }
+    for _ in 0..<20 {
+      let order = group.membersInOfferOrder
+      #expect(order.count == 3 && Set(order) == Set(members))
+    }
     #expect(self.world.shutdown())
   }
 
@@ -97,7 +81,7 @@ struct BalancedActorGroupTests {
     limits.groupMemberCountMax = 1
     let world = World(limits: limits)
     let group = BalancedActorGroup<Int>(in: world.runtime)
-    let members = try (0..<2).map { _ in try world.runtime.spawn { _ in Script<Int> { _, _ in } } }
+    let members = try (0..<2).map { _ in try world.runtime.spawn { Script<Int> { _, _ in } } }
     try group.join(members[0])
     #expect(throws: GroupError.tooManyMembers) { try group.join(members[1]) }
     #expect(world.shutdown())

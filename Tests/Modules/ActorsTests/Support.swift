@@ -206,34 +206,18 @@ final class Gate: Sendable {
   }
 }
 
-struct Failure: Error, CustomStringConvertible {
-  let description: String
-
-  init(_ description: String = "failed on purpose") { self.description = description }
-}
+struct Failure: Error {}
 
 /// An actor made of closures.
 struct Script<Message: Sendable>: ActorBehaviour {
-  var onEnd: (EndReason) -> Void = { _ in }
-  let body: (Message, ActorContext<Message>) throws -> Void
-
-  mutating func receive(_ message: Message, in context: ActorContext<Message>) throws {
-    try self.body(message, context)
-  }
-
-  mutating func end(_ reason: EndReason) { self.onEnd(reason) }
-}
-
-/// An actor made of closures, with an async handler.
-struct AsyncScript<Message: Sendable>: AsyncActorBehaviour {
-  var onEnd: (EndReason) -> Void = { _ in }
+  var onEnd: () -> Void = {}
   let body: (Message, ActorContext<Message>) async throws -> Void
 
   mutating func receive(_ message: Message, in context: ActorContext<Message>) async throws {
     try await self.body(message, context)
   }
 
-  mutating func end(_ reason: EndReason) { self.onEnd(reason) }
+  mutating func end() { self.onEnd() }
 }
 
 /// A counter, the standard actor of these tests.
@@ -265,19 +249,22 @@ struct Counter: ActorBehaviour {
 
 /// An actor that waits at a gate with each message, then records it.
 func gated(_ world: World, _ gate: Gate, _ log: Log<Int>, _ options: ActorOptions = .standard) throws -> ActorRef<Int> {
-  try world.runtime.spawn(options) { _ in
-    AsyncScript<Int> { number, _ in
+  try world.runtime.spawn(options) {
+    Script<Int> { number, _ in
       await gate.pass()
       log.add(number)
     }
   }
 }
 
-func restarting(
-  _ delay: Duration = .milliseconds(100), countMax: Int = 3, window: Duration = .seconds(60),
-  then: RestartPolicy.RestartLimitAction = .stop
-) -> ActorOptions {
-  ActorOptions(
-    supervision: .restart(
-      RestartPolicy(delay: delay, delayMax: .seconds(1), countMax: countMax, window: window, then: then)))
+extension ActorRef {
+  func ask(_ request: Int, as message: (Ask<Int, Int>) -> Message) async throws(AskError) -> Int {
+    try await self.ask(request, within: .seconds(10), as: message)
+  }
+}
+
+extension ActorRef where Message == Ask<Int, Int> {
+  func ask(_ request: Int, within patience: Duration = .seconds(10)) async throws(AskError) -> Int {
+    try await self.ask(request, within: patience, as: { $0 })
+  }
 }

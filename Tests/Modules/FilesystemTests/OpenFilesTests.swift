@@ -509,7 +509,7 @@ struct OpenFilesTests {
       let process = Process(filesystem, ended: { _, actors in others.ended.withLock { $0?.intersection(actors) } })
       try await filesystem.put("/file", [1])
       // An actor of this process.
-      let owner = try process.runtime.spawn { _ in Owner() }
+      let owner = try process.runtime.spawn { Owner() }
       let own = try await process.open("/file", owner: owner.address)
       // Actors of another process, from before and after its restart.
       let (former, later) = (
@@ -526,7 +526,7 @@ struct OpenFilesTests {
         for file in [own, remote, successor] { #expect(await isOpen(file)) }
       }
       owner.stop()
-      _ = try await owner.waitForEnd()
+      try await owner.waitForEnd()
       others.ended.withLock { $0 = [former] }
       process.wait(OpenFileLimits.lease * 0.5)
       await process.files.runDueMaintenance()

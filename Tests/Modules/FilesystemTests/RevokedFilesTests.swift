@@ -147,7 +147,7 @@ struct RevokedFilesTests {
       let former = try domain.principal(.user, "/ann").credential
       let present = try domain.principal(.user, "/ann").credential
       let process = Process(filesystem, isRemoved: { $0.keyID == former.keyID })
-      let owner = try process.runtime.spawn { _ in Owner() }
+      let owner = try process.runtime.spawn { Owner() }
       var opened: [String] = []
       for _ in 0..<2 {
         let file = try await process.files.open(

@@ -29,7 +29,7 @@ struct OpenFileWrite: Sendable {
 
 /// The actor of an open file. It performs changes to the file and to its locks one at a time, so that a lock is never
 /// released during a write that relies on it.
-struct OpenFileActor: AsyncActorBehaviour {
+struct OpenFileActor: ActorBehaviour {
   let file: OpenFile
   let parts: FilesystemParts
   let now: @Sendable () -> ContinuousClock.Instant

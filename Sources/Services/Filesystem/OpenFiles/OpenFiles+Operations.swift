@@ -224,7 +224,7 @@ extension OpenFiles {
     let answer: Result<Value, FilesystemError>
     do throws(AskError) { answer = try await actor.ask(request, within: Self.changeTimeout, as: message) } catch {
       switch error {
-      case .stopped, .unanswered, .failed, .noMember, .refused: throw .notOpen
+      case .stopped, .unanswered, .failed: throw .notOpen
       case .mailboxFull: throw .sector(.busy)
       // The change may have been made.
       case .expired, .cancelled: throw .sector(.notServing)

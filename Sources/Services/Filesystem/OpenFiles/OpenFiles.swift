@@ -166,7 +166,7 @@ package final class OpenFiles: Sendable {
     let (parts, now) = (self.parts, self.now)
     let actor: ActorRef<OpenFileActorMessage>
     do {
-      actor = try self.runtime.spawn(Self.options) { _ in OpenFileActor(file: file, parts: parts, now: now) }
+      actor = try self.runtime.spawn(Self.options) { OpenFileActor(file: file, parts: parts, now: now) }
     } catch {
       await self.releaseHandle(of: held.open)
       throw .sector(.notServing)
@@ -397,7 +397,7 @@ package final class OpenFiles: Sendable {
       // The actor is busy. `run()` will close the file.
       case .cancelled, .expired, .mailboxFull:
         return self.state.withLock { $0.entries[number]?.isClosing = false }
-      case .stopped, .failed, .unanswered, .noMember, .refused: break
+      case .stopped, .failed, .unanswered: break
       }
     }
     entry.actor.stop()
