@@ -30,7 +30,6 @@ let testSettings =
 extension Target.Dependency {
   static let argumentParser = product(name: "ArgumentParser", package: "swift-argument-parser")
   static let asn1 = product(name: "SwiftASN1", package: "swift-asn1")
-  static let coreMetrics = product(name: "CoreMetrics", package: "swift-metrics")
   static let crypto = product(name: "Crypto", package: "swift-crypto")
   static let cryptoExtras = product(name: "CryptoExtras", package: "swift-crypto")
   static let deque = product(name: "DequeModule", package: "swift-collections")
@@ -92,7 +91,6 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     .package(url: "https://github.com/apple/swift-http-types", from: "1.8.0"),
     .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-    .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
     .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
     .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
     .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0"),
@@ -114,7 +112,7 @@ package.targets += folder(
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("Support", []),
-    module("Telemetry", [.coreMetrics]),
+    module("Telemetry", []),
     module("Traces", [.tracing]),
     module("Trust", ["CSymmetric", "Support", .crypto, .x509, .asn1]),
   ])
@@ -220,7 +218,7 @@ package.targets += folder(
       [
         "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "JSONSyntax", "Links",
         "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support",
-        "Telemetry", "Traces", "Transport", "Trust", .coreMetrics, .grpcCore, .grpcProtobuf, .lifecycle, .logging,
+        "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle, .logging,
         .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
       ], settings: directing),
     module(
@@ -338,7 +336,7 @@ package.targets += folder(
     tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
     tests("SignalsTests", ["Signals"]),
     tests("SupportTests", ["Support", "TestSupport"]),
-    tests("TelemetryTests", ["Telemetry", .coreMetrics]),
+    tests("TelemetryTests", ["Telemetry"]),
     tests("TracesTests", ["Traces", .tracing]),
     tests(
       "TransportTests",

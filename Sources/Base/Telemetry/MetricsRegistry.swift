@@ -1,16 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import CoreMetrics
 internal import Synchronization
 
-/// An in-memory backend of swift-metrics, whose current values can be read at any time.
+/// Series in memory, whose current values ``families()`` reads.
 ///
-/// It sends nothing over the network; see ``families()``. Counters remain counters. Timers and aggregating recorders
-/// become histograms, timers in seconds. Meters and other recorders become gauges. Requesting the same name and labels
-/// twice returns the same series, which is shown until it was destroyed as many times.
+/// Requesting the same name and labels twice returns the same series, which is shown until it is removed.
 ///
 /// ``Limits`` bounds the memory. A request beyond the limits, for a name of another kind, or with an invalid label gets
-/// a handler that works but is never shown. ``droppedSeriesCounterName`` counts these requests.
+/// a series that works but is never shown. ``droppedSeriesCounterName`` counts these requests.
 package final class MetricsRegistry: Sendable {
   package struct Limits: Hashable, Sendable {
     /// Number of names.
@@ -42,15 +39,9 @@ package final class MetricsRegistry: Sendable {
   /// The name of the registry's own counter. It counts requests for a series that were beyond the limits or malformed.
   package static let droppedSeriesCounterName = "telemetry_dropped_series_total"
 
-  private struct RegisteredSeries {
-    let series: any Series
-    /// Number of requests for the series that were not followed by a removal.
-    var useCount = 1
-  }
-
   private struct Family {
     let kind: MetricFamily.Kind
-    var series: [[MetricFamily.Label]: RegisteredSeries] = [:]
+    var series: [[MetricFamily.Label]: any MetricSeries] = [:]
   }
 
   private struct State {
@@ -75,7 +66,7 @@ package final class MetricsRegistry: Sendable {
     var result = families.map { name, family in
       MetricFamily(
         name, family.kind, help: self.descriptions[name]?.help,
-        family.series.map { labels, registered in MetricFamily.Sample(labels, registered.series.value) }
+        family.series.map { labels, series in MetricFamily.Sample(labels, series.value) }
           .sorted { Self.isBefore($0.labels, $1.labels) })
     }
     result.append(
@@ -95,7 +86,19 @@ package final class MetricsRegistry: Sendable {
 
   // MARK: Series
 
-  private func registerSeries<S: Series>(
+  package func counter(_ name: String, labels: [(String, String)] = []) -> CountingSeries {
+    self.registerSeries(name, labels, .counter) { _ in CountingSeries() }
+  }
+
+  package func gauge(_ name: String, labels: [(String, String)] = []) -> GaugeSeries {
+    self.registerSeries(name, labels, .gauge) { _ in GaugeSeries() }
+  }
+
+  package func histogram(_ name: String, labels: [(String, String)] = []) -> HistogramSeries {
+    self.registerSeries(name, labels, .histogram) { HistogramSeries($0?.bounds ?? Histogram.durationBounds) }
+  }
+
+  private func registerSeries<S: MetricSeries>(
     _ text: String, _ dimensions: [(String, String)], _ kind: MetricFamily.Kind, _ make: (HelpAndBuckets?) -> S
   ) -> S {
     guard let name = MetricName.sanitizedMetricName(text), let labels = self.labels(dimensions),
@@ -106,17 +109,13 @@ package final class MetricsRegistry: Sendable {
     }
     let new = make(self.descriptions[name])
     return self.state.withLock { state in
-      if let existing = state.families[name]?.series[labels]?.series as? S, state.families[name]?.kind == kind {
-        // Change the count in place, without copying the family: callers may request the same series for each event.
-        state.families[name]?.series[labels]?.useCount += 1
-        return existing
-      }
+      if let existing = state.families[name]?.series[labels] as? S { return existing }
       var family = state.families[name] ?? Family(kind: kind)
-      guard family.kind == kind, family.series[labels] == nil, self.hasRoom(state, family, name) else {
+      guard family.kind == kind, self.hasRoom(state, family, name) else {
         state.droppedCount &+= 1
         return new
       }
-      family.series[labels] = RegisteredSeries(series: new)
+      family.series[labels] = new
       state.families[name] = family
       state.seriesCount += 1
       return new
@@ -141,14 +140,11 @@ package final class MetricsRegistry: Sendable {
     return labels.sorted { $0.name < $1.name }
   }
 
-  private func remove(_ handler: AnyObject) {
+  /// Stops showing a series, and frees its room.
+  package func remove(_ series: any MetricSeries) {
     self.state.withLock { state in
       for (name, var family) in state.families {
-        guard let (labels, registered) = family.series.first(where: { $0.value.series === handler }) else { continue }
-        guard registered.useCount == 1 else {
-          state.families[name]?.series[labels]?.useCount -= 1
-          return
-        }
+        guard let labels = family.series.first(where: { $0.value === series })?.key else { continue }
         family.series[labels] = nil
         state.families[name] = family.series.isEmpty ? nil : family
         state.seriesCount -= 1
@@ -156,39 +152,4 @@ package final class MetricsRegistry: Sendable {
       }
     }
   }
-}
-
-extension MetricsRegistry: MetricsFactory {
-  package func makeCounter(label: String, dimensions: [(String, String)]) -> any CounterHandler {
-    self.registerSeries(label, dimensions, .counter) { _ in CountingSeries() }
-  }
-
-  package func makeFloatingPointCounter(
-    label: String, dimensions: [(String, String)]
-  ) -> any FloatingPointCounterHandler {
-    self.registerSeries(label, dimensions, .counter) { _ in SummingSeries() }
-  }
-
-  package func makeMeter(label: String, dimensions: [(String, String)]) -> any MeterHandler {
-    self.registerSeries(label, dimensions, .gauge) { _ in GaugeSeries() }
-  }
-
-  package func makeRecorder(
-    label: String, dimensions: [(String, String)], aggregate: Bool
-  ) -> any RecorderHandler {
-    guard aggregate else { return self.registerSeries(label, dimensions, .gauge) { _ in GaugeSeries() } }
-    return self.registerSeries(label, dimensions, .histogram) {
-      HistogramSeries($0?.bounds ?? Histogram.durationBounds)
-    }
-  }
-
-  package func makeTimer(label: String, dimensions: [(String, String)]) -> any TimerHandler {
-    self.registerSeries(label, dimensions, .histogram) { HistogramSeries($0?.bounds ?? Histogram.durationBounds) }
-  }
-
-  package func destroyCounter(_ handler: any CounterHandler) { self.remove(handler) }
-  package func destroyFloatingPointCounter(_ handler: any FloatingPointCounterHandler) { self.remove(handler) }
-  package func destroyMeter(_ handler: any MeterHandler) { self.remove(handler) }
-  package func destroyRecorder(_ handler: any RecorderHandler) { self.remove(handler) }
-  package func destroyTimer(_ handler: any TimerHandler) { self.remove(handler) }
 }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import CoreMetrics
 internal import GRPCCore
 internal import Support
 private import Synchronization
@@ -37,17 +36,17 @@ struct CallMetrics: CallObserver {
   /// registry for each call would take longer than counting.
   private final class Instruments: Sendable {
     private struct MethodInstruments {
-      let seconds: Timer
-      var calls: [String: Counter] = [:]
+      let seconds: HistogramSeries
+      var calls: [String: CountingSeries] = [:]
     }
 
-    let current: Meter
+    let current: GaugeSeries
     private let registry: MetricsRegistry
     private let methods = Mutex<[MethodDescriptor: MethodInstruments]>([:])
 
     init(_ registry: MetricsRegistry) {
       self.registry = registry
-      self.current = Meter(label: CallMetrics.current, factory: registry)
+      self.current = registry.gauge(CallMetrics.current)
     }
 
     func count(_ method: MethodDescriptor, status: String, since start: ContinuousClock.Instant) {
@@ -56,15 +55,16 @@ struct CallMetrics: CallObserver {
       timer.recordNanoseconds((ContinuousClock.now - start).wholeNanoseconds)
     }
 
-    private func timerAndCounter(_ method: MethodDescriptor, status: String) -> (seconds: Timer, calls: Counter) {
+    private func timerAndCounter(_ method: MethodDescriptor, status: String) -> (
+      seconds: HistogramSeries, calls: CountingSeries
+    ) {
       self.methods.withLock { methods in
         if let known = methods[method], let calls = known.calls[status] { return (known.seconds, calls) }
         let name = method.fullyQualifiedMethod
-        let calls = Counter(
-          label: CallMetrics.calls, dimensions: [("method", name), ("status", status)], factory: self.registry)
+        let calls = self.registry.counter(CallMetrics.calls, labels: [("method", name), ("status", status)])
         let seconds =
           methods[method]?.seconds
-          ?? Timer(label: CallMetrics.seconds, dimensions: [("method", name)], factory: self.registry)
+          ?? self.registry.histogram(CallMetrics.seconds, labels: [("method", name)])
         methods[method, default: MethodInstruments(seconds: seconds)].calls[status] = calls
         return (seconds, calls)
       }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import CoreMetrics
 internal import GRPCCore
 internal import Telemetry
 internal import Trust
@@ -17,15 +16,15 @@ struct ExposedCallMetrics: Sendable {
   ]
 
   private let registry: MetricsRegistry
-  private let running: Meter
-  private let succeeded: Counter
+  private let running: GaugeSeries
+  private let succeeded: CountingSeries
   private let services: ServiceCallMetrics
 
   init(_ registry: MetricsRegistry, isExposed: @escaping @Sendable (Service) -> Bool) {
     self.services = ServiceCallMetrics(registry, isExposed: isExposed)
     self.registry = registry
-    self.running = Meter(label: Self.current, factory: registry)
-    self.succeeded = Counter(label: Self.calls, dimensions: [("status", "OK")], factory: registry)
+    self.running = registry.gauge(Self.current)
+    self.succeeded = registry.counter(Self.calls, labels: [("status", "OK")])
   }
 
   func callBegan() { self.running.increment() }
@@ -36,6 +35,6 @@ struct ExposedCallMetrics: Sendable {
     let failure: String? = RPCError.Code(code).map(CallMetrics.name)
     if let service { self.services.count(service, status: failure ?? "OK", duration: duration) }
     guard let failure else { return self.succeeded.increment() }
-    Counter(label: Self.calls, dimensions: [("status", failure)], factory: self.registry).increment()
+    self.registry.counter(Self.calls, labels: [("status", failure)]).increment()
   }
 }

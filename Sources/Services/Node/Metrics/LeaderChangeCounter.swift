@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import CoreMetrics
 internal import Raft
 internal import Replication
 internal import ServiceLifecycle
@@ -21,7 +20,7 @@ struct LeaderChangeCounter: ServiceLifecycle.Service {
   ]
 
   func run() async throws {
-    let changes = Counter(label: Self.changes, factory: self.registry)
+    let changes = self.registry.counter(Self.changes)
     await cancelWhenGracefulShutdown {
       var last: ReplicaDriver.StateRevision?
       while !Task.isCancelled {

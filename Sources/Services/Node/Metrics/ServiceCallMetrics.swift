@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import CoreMetrics
 internal import Support
 private import Synchronization
 internal import Telemetry
@@ -12,8 +11,8 @@ internal import Trust
 /// show the errors of an outage, until another service needs the room.
 final class ServiceCallMetrics: Sendable {
   private struct Series {
-    let seconds: Timer
-    var callsByStatus: [String: Counter] = [:]
+    let seconds: HistogramSeries
+    var callsByStatus: [String: CountingSeries] = [:]
   }
 
   /// With 17 statuses each, these fit the registry's limit for one metric.
@@ -46,10 +45,9 @@ final class ServiceCallMetrics: Sendable {
       let key: Service? = isKnown || self.makeRoom(in: &table) ? service : nil
       let label: (String, String) = ("service", key?.name ?? Self.overflowLabel)
       var series: Series =
-        table[key] ?? Series(seconds: Timer(label: Self.seconds, dimensions: [label], factory: self.registry))
+        table[key] ?? Series(seconds: self.registry.histogram(Self.seconds, labels: [label]))
       if series.callsByStatus[status] == nil {
-        series.callsByStatus[status] = Counter(
-          label: Self.calls, dimensions: [label, ("status", status)], factory: self.registry)
+        series.callsByStatus[status] = self.registry.counter(Self.calls, labels: [label, ("status", status)])
         table[key] = series
       }
       series.callsByStatus[status]?.increment()
@@ -64,8 +62,8 @@ final class ServiceCallMetrics: Sendable {
     guard let unused: Service = services.first(where: { !self.isExposed($0) }),
       let series: Series = table.removeValue(forKey: unused)
     else { return false }
-    series.seconds.destroy()
-    for counter in series.callsByStatus.values { counter.destroy() }
+    self.registry.remove(series.seconds)
+    for counter in series.callsByStatus.values { self.registry.remove(counter) }
     return true
   }
 }
