@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// Limits of a runtime. `ActorOptions` has those of one actor.
-@usableFromInline package struct ActorLimits: Hashable, Sendable {
+package struct ActorLimits: Hashable, Sendable {
   /// Living actors.
   package var actorCountMax = 8_000_000
   /// Members of one group.
