@@ -54,7 +54,8 @@ package final class SectorCluster: Sendable {
   let member: SigningMember
   /// The digest of this member's certificate chain. This member signs acceptances and receipts.
   package let signer: Digest32
-  let chains: CertificateChainCache
+  let chains: SignerCache
+  let storedChains: StoredChains = StoredChains()
   let leaderState: LeaderState
   let hooks: any SectorHooks
   let log: ClusterLog
@@ -122,7 +123,7 @@ package final class SectorCluster: Sendable {
     self.signatures = signatures
     self.now = now
     self.monotonicNow = uptime
-    self.chains = CertificateChainCache(verifier: verifier)
+    self.chains = SignerCache(verifier: verifier)
     self.timing = timing
     self.remotePrincipals = remotePrincipals
     let counts: (nextInode: UInt64, inodes: UInt64)
@@ -167,7 +168,7 @@ package final class SectorCluster: Sendable {
     self.sharing = SharingGate(log: log, credentials: self.credentials)
     self.tasks = StoredTasks(log: log)
     self.storeReleases = DamagedStoreReleases(log: log)
-    self.chains.add(member.credential, digest: self.signer)
+    self.chains.add(member.credential, chain: member.credential.chain, digest: self.signer)
     let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     self.clusterChanges = changes
     let (violations, violation) = AsyncStream.makeStream(

@@ -18,8 +18,6 @@ package struct VerificationReport: Sendable {
   package let record: InodeRecord
   /// The paths of the signers, from their certificates, by the digests of their certificate chains.
   package internal(set) var signers: [Digest32: TreePath] = [:]
-  /// The signers that are processes.
-  private var processSigners: Set<Digest32> = []
   package internal(set) var signatureCount = 0
   package internal(set) var nodeCount: UInt64 = 0
   package internal(set) var sectorCount: UInt64 = 0
@@ -33,16 +31,6 @@ package struct VerificationReport: Sendable {
 
   package var isGood: Bool { self.findings.isEmpty }
 
-  mutating func add(_ signer: TreePath, _ digest: Digest32, isProcess: Bool) {
-    self.signers[digest] = signer
-    if isProcess { self.processSigners.insert(digest) }
-  }
-
-  /// The path of a signer if it is a process, because only processes can be members of a cluster.
-  func processSigner(_ digest: Digest32) -> TreePath? {
-    self.processSigners.contains(digest) ? self.signers[digest] : nil
-  }
-
   mutating func note(_ part: String, _ problem: String) {
     if self.findings.count < Self.findingCountMax { self.findings.append(Finding(part: part, problem: problem)) }
   }
@@ -52,7 +40,7 @@ package struct VerificationReport: Sendable {
 /// the signatures of the record's parts, the integrity tree, and the digest of every encrypted sector.
 package struct StoredFileVerifier: Sendable {
   let sectors: SectorClient
-  private let records: RecordVerifier
+  private let signers: SignerCache
 
   /// Number of sectors that are checked together.
   private static let sectorsPerBatch: UInt64 = 4096
@@ -60,13 +48,13 @@ package struct StoredFileVerifier: Sendable {
 
   /// - Parameter sectors: the cluster that stores the files; nil for the cluster of the profile's first process.
   package init(_ client: Client, _ sectors: SectorClient? = nil) {
-    self.init(client, sectors, CertificateChainCache())
+    self.init(client, sectors, SignerCache(root: client.core.profile.root))
   }
 
   /// - Parameter known: chains that were fetched before, for other files.
-  init(_ client: Client, _ sectors: SectorClient?, _ known: CertificateChainCache) {
+  init(_ client: Client, _ sectors: SectorClient?, _ known: SignerCache) {
     self.sectors = sectors ?? client.sectors
-    self.records = RecordVerifier(root: client.core.profile.root, known)
+    self.signers = known
   }
 
   /// Reads a record, and checks only its format.
@@ -97,14 +85,16 @@ package struct StoredFileVerifier: Sendable {
   /// Verifies the signatures of a record, and that a member of the cluster accepted the record.
   ///
   /// - Throws: with the reason ``BlocktreeError/Reason/dataLoss`` if a check fails.
-  func verify(_ record: InodeRecord) async throws { try await self.records.verify(record, from: self.sectors) }
+  func verify(_ record: InodeRecord) async throws { try await self.sectors.verify(record, signers: self.signers) }
 
   /// - Parameter progress: called with the number of bytes that were checked since its last call.
   package func verify(
     _ file: FileID, progress: (_ byteCount: UInt64) -> Void = { _ in }
   ) async throws -> VerificationReport {
     var report = VerificationReport(record: try await self.unverifiedRecord(of: file))
-    try await self.records.verifySignatures(&report, from: self.sectors)
+    let outcome: RecordVerifier.Outcome = try await self.sectors.examine(report.record, signers: self.signers)
+    (report.signers, report.signatureCount) = (outcome.signers, outcome.signatureCount)
+    for fault in outcome.faults { report.note(fault.part, fault.problem) }
     if report.record.content.part.sectorCount > 0 { try await self.verifyContent(file, &report, progress) }
     return report
   }

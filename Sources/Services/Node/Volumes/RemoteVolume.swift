@@ -160,31 +160,23 @@ final class RemoteVolume: Volume {
   /// must have accepted it, because only those can be members. Fetches unknown chains from the cluster.
   func verify(_ record: InodeRecord) async throws(SectorError) {
     try self.requireOwnGeneration(record.fileID)
-    guard let acceptance = record.acceptance else { throw .dataLoss(record.fileID, place: .record) }
-    try await self.fetchSigners(
-      [
-        acceptance.signerChainDigest, record.content.signerChainDigest, record.attributes.signerChainDigest,
-        record.links.signerChainDigest,
-      ])
-    guard self.signers.isVerified(record, servedBy: self.directory, cache: self.signatures) else {
-      throw .dataLoss(record.fileID, place: .record)
-    }
+    var verifier: RecordVerifier = RecordVerifier(record, signers: self.signers)
+    for chain in try await self.fetchChains(verifier.unknownSigners) { verifier.add(chain) }
+    guard verifier.verify(as: .process(clusterDirectory: self.directory), signatures: self.signatures).faults.isEmpty
+    else { throw .dataLoss(record.fileID, place: .record) }
   }
 
   /// Fetches unknown chains. Chains that the cluster does not know either are left out.
-  private func fetchSigners(_ digests: Set<Digest32>) async throws(SectorError) {
-    let unknown = digests.filter { self.signers.signer($0) == nil }.sorted()
-    if unknown.isEmpty { return }
+  private func fetchChains(_ unknown: [Digest32]) async throws(SectorError) -> [CertificateChain] {
+    if unknown.isEmpty { return [] }
     var request = Blocktree_V1_ReadCertificatesRequest()
     request.digests = unknown.map { Data($0.bytes) }
     let chains = try await self.cluster.call(.read) { [request] call in
       try await call.sectors.readCertificates(request, options: call.options).chains
     }
     guard chains.count == unknown.count else { throw .malformedAnswer("chains") }
-    for (digest, message) in zip(unknown, chains) {
-      guard let chain = try? CertificateChain(message.certificates.map { Array($0) }) else { continue }
-      _ = self.signers.add(chain, digest: digest)
-    }
+    return chains.compactMap { message in try? CertificateChain(message.certificates.map { Array($0) }) }
+      .filter { unknown.contains($0.digest) }
   }
 
   // MARK: Sectors

@@ -124,7 +124,7 @@ package final class RemoteVolumes: RemoteVolumeSource {
   // MARK: Copies of records
 
   /// Adds a certificate chain, if it leads to the domain's root.
-  func add(signer chain: CertificateChain) { _ = self.signers.add(chain, digest: chain.digest) }
+  func add(signer chain: CertificateChain) { _ = try? self.signers.add(stored: chain) }
 
   /// The certificate chains of all principals that have signed or accepted these records; nil unless all are known.
   func signers(of records: [InodeRecord]) -> [CertificateChain]? {
@@ -145,7 +145,8 @@ package final class RemoteVolumes: RemoteVolumeSource {
 
   /// Whether a record was accepted by a process of a directory, if that can be verified without a call.
   func hasValidSignatures(_ record: InodeRecord, servedBy directory: TreePath) -> Bool {
-    self.signers.isVerified(record, servedBy: directory, cache: self.signatures)
+    RecordVerifier(record, signers: self.signers)
+      .verify(as: .process(clusterDirectory: directory), signatures: self.signatures).faults.isEmpty
   }
 
   /// Runs the streams of the volumes, and detects processes that have stopped answering waiting calls. Runs until the

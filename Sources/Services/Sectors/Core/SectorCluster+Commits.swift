@@ -75,7 +75,7 @@ extension SectorCluster {
       credential: committer, chainDigest: committer.chainDigest,
       directory: self.roles.filesystemServiceDirectory(of: committer),
       hostDirectory: self.roles.sectorHostDirectory(of: committer))
-    self.chains.add(committer.credential, digest: committer.chainDigest)
+    self.chains.add(committer.credential, chain: committer.credential.chain, digest: committer.chainDigest)
     var view = ValidationContext(term: term)
     var staged: [Result<AcceptedOrRepeated, SectorError>] = []
     staged.reserveCapacity(commits.count)

@@ -42,7 +42,7 @@ extension SectorCluster {
       result = .failure(error)
     }
     if case .success = result {
-      self.chains.noteStored(waiting.change.chains)
+      self.storedChains.add(waiting.change.chains)
     }
     self.leaderState.withLock { self.removeCommitInFlight(waiting, result, &$0) }
     switch result {

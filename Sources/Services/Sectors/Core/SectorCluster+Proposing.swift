@@ -248,7 +248,7 @@ extension SectorCluster {
     let known = [
       (committer.chainDigest, committer.credential.chain), (self.signer, self.member.credential.chain),
     ]
-    for (digest, chain) in known + commit.chains.map({ ($0.digest, $0) }) where !self.chains.isStored(digest) {
+    for (digest, chain) in known + commit.chains.map({ ($0.digest, $0) }) where !self.storedChains.contains(digest) {
       guard !proposedChange.chains.contains(digest), let key = Digest(digest.bytes) else { continue }
       change.certificates.append(.init(digest: key, bytes: chain.bytes))
       proposedChange.chains.append(digest)

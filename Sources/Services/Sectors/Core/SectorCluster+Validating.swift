@@ -114,8 +114,9 @@ extension SectorCluster {
     try self.log.requireNotFrozen()
     let policy = try await self.commitPolicy(for: commit, by: committer, role, presentInodes, view)
     try await self.checkConditions(of: commit, policy, presentInodes, view)
-    for chain in commit.chains where self.chains.key(chain.digest) == nil {
-      guard self.chains.addReceived(chain, at: self.date) else { throw .invalid(field: "chains") }
+    for chain in commit.chains where self.chains.signer(chain.digest) == nil {
+      guard let credential = try? self.verifier.verify(chain, at: self.date) else { throw .invalid(field: "chains") }
+      self.chains.add(credential, chain: chain, digest: chain.digest)
     }
     var accepted = AcceptedCommit(commit: commit, term: view.term, pendingDependencies: view.pendingDependencies)
     for record in commit.records {

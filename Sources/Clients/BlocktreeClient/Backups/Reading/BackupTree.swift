@@ -42,7 +42,7 @@ package final class BackupTree: Sendable {
   /// Files and directories that the caller has identified.
   let identified: [TreePath: FileID]
   let state = Mutex(State())
-  private let verifier: RecordVerifier
+  private let signers: SignerCache
 
   private static let cachedRecordCountMax = 16_384
   private static let cachedNameCountMax = 1 << 17
@@ -57,7 +57,7 @@ package final class BackupTree: Sendable {
     self.keys = keys
     self.choice = choice
     self.identified = identified
-    self.verifier = RecordVerifier(root: keys.root, CertificateChainCache())
+    self.signers = SignerCache(root: keys.root)
   }
 
   /// The backups that were read so far, by generation.
@@ -185,7 +185,7 @@ package final class BackupTree: Sendable {
           "\(path) is not in the backup \(storage.backup.id) of its cluster; choose a backup from another time",
         metadata: ["path": "\(path)", "file": "\(file)"])
     }
-    try await self.verifier.verify(record, from: storage)
+    try await storage.verify(record, signers: self.signers)
     self.state.withLock { state in
       if state.records.count >= Self.cachedRecordCountMax { state.records = [:] }
       state.records[file] = record
