@@ -107,10 +107,11 @@ package.targets += folder(
   "Sources/Base",
   [
     module("Actors", ["Support"]),
-    module("Inodes", ["BlocktreeSchema", "CSymmetric", "Trust", .crypto, .hashTree, .protobuf]),
+    module("Inodes", ["BlocktreeSchema", "CSymmetric", "SnapshotItems", "Trust", .crypto, .hashTree, .protobuf]),
     module("JSONSyntax", []),
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
+    module("SnapshotItems", []),
     module("Support", []),
     module("Telemetry", []),
     module("Traces", [.tracing]),
@@ -138,8 +139,8 @@ package.targets += folder(
     module(
       "BlocktreeClient",
       [
-        "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "Support", "Traces", "Transport",
-        "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support", "Traces",
+        "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -217,9 +218,9 @@ package.targets += folder(
       "Node",
       [
         "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "JSONSyntax", "Links",
-        "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals", "Support",
-        "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle, .logging,
-        .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
+        "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals",
+        "SnapshotItems", "Support", "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle,
+        .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
       ], settings: directing),
     module(
       "Relay",
@@ -231,9 +232,8 @@ package.targets += folder(
     module(
       "Sectors",
       [
-        "BlocktreeSchema", "Inodes", "Pacing", "Raft", "Replication", "SectorStore", "Support", "Traces", "Transport",
-        "Trust",
-        .grpcCore, .grpcProtobuf, .protobuf,
+        "BlocktreeSchema", "Inodes", "Pacing", "Raft", "Replication", "SectorStore", "SnapshotItems", "Support",
+        "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .protobuf,
       ], settings: directing),
   ])
 
@@ -242,7 +242,7 @@ package.targets += folder(
   [
     module("Raft", ["Pacing"]),
     module("Replication", ["Pacing", "Raft", "SectorStore", "Support"]),
-    module("SectorStore", ["Support", .crypto, .grdb, .sqlite]),
+    module("SectorStore", ["SnapshotItems", "Support", .crypto, .grdb, .sqlite]),
   ])
 
 package.targets += folder(
@@ -280,8 +280,8 @@ package.targets += folder(
       "ClientTests",
       [
         "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "JSONSyntax", "Relay", "Routes",
-        "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc", .argumentParser, .crypto,
-        .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
+        "SnapshotItems", "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc",
+        .argumentParser, .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
       ]),
     tests(
       "DiscoveryTests",
@@ -309,9 +309,9 @@ package.targets += folder(
       "NodeTests",
       [
         "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
-        "Node", "Relay", "Routes", "SectorStore", "Sectors", "Support", "Telemetry", "TestClusters", "TestDomains",
-        "TestSupport", "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging, .nioCore,
-        .nioPosix, .protobuf,
+        "Node", "Relay", "Routes", "SectorStore", "Sectors", "SnapshotItems", "Support", "Telemetry", "TestClusters",
+        "TestDomains", "TestSupport", "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging,
+        .nioCore, .nioPosix, .protobuf,
       ]),
     tests("PacingTests", ["Pacing"]),
     tests("ProtobufJSONTests", ["JSONSyntax", "ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
@@ -329,11 +329,13 @@ package.targets += folder(
     tests(
       "SectorsTests",
       [
-        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "Support", "TestClusters", "TestDomains",
-        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix,
-        .protobuf,
+        "BlocktreeSchema", "Inodes", "Raft", "SectorStore", "Sectors", "SnapshotItems", "Support", "TestClusters",
+        "TestDomains", "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore,
+        .nioPosix, .protobuf,
       ]),
-    tests("SectorStoreTests", ["SectorStore", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
+    tests(
+      "SectorStoreTests",
+      ["SectorStore", "SnapshotItems", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
     tests("SignalsTests", ["Signals"]),
     tests("SupportTests", ["Support", "TestSupport"]),
     tests("TelemetryTests", ["Telemetry"]),
@@ -383,7 +385,7 @@ package.targets += folder(
       "simulate-domain", ["DomainSimulation"],
       settings: strict),
     // A disk and an index in memory that can fail in every way.
-    module("StoreSimulation", ["SectorStore", "TestSupport"]),
+    module("StoreSimulation", ["SectorStore", "SnapshotItems", "TestSupport"]),
   ])
 
 package.targets += folder(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
 package import Trust
 
 /// Identifies a piece of a backup: consecutive items, each preceded by its length. Backups that share a piece store it
@@ -53,10 +54,10 @@ package struct BackupPiece: Hashable, Sendable {
 
   /// An encoded item without the bytes of its blocks.
   package static func outline(of item: [UInt8]) -> [UInt8] {
-    // The fixed fields end with the number of blocks, at most 64. Their checksums follow, and that of the fields.
-    let fixedByteCount = 40
-    guard item.count > fixedByteCount, item[1] == 2 else { return item }
-    return Array(item.prefix(fixedByteCount + 4 * Int(item[fixedByteCount - 4]) + 8))
+    guard let parsed = EncodedItem(item), parsed.kind == .blocks, let outline = parsed.body?.outline else {
+      return item
+    }
+    return Array(outline)
   }
 }
 

@@ -4,6 +4,7 @@ import Administration
 import BlocktreeSchema
 import Foundation
 import Inodes
+import SnapshotItems
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -76,9 +77,9 @@ struct BackupDamageTests {
     try await self.damage(piece)
     _ = try await self.store.checkAndQuarantine()
     let finder = BackupItemFinder(StoredBackupChunks(try #require(try await self.store.backup(id)), in: self.store))
-    #expect(try await finder.items(withPrefix: BackupItem.recordKey(InodeNumber(2))) { _ in true }.count == 1)
+    #expect(try await finder.items(withPrefix: EncodedItem.recordKey(2)) { _ in true }.count == 1)
     await #expect(throws: BlocktreeError.self) {
-      try await finder.items(withPrefix: BackupItem.recordKey(InodeNumber(3)))
+      try await finder.items(withPrefix: EncodedItem.recordKey(3))
     }
   }
 

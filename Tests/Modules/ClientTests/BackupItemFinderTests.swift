@@ -2,6 +2,7 @@
 
 import BlocktreeSchema
 import Foundation
+import SnapshotItems
 import SwiftProtobuf
 import Synchronization
 import TestSupport
@@ -32,7 +33,7 @@ struct BackupItemFinderTests {
   private static func check(_ finder: BackupItemFinder, _ backup: TestBackup, _ random: inout SeededRandom) async throws
   {
     for bytes in backup.items.shuffled(using: &random) {
-      let key = try #require(BackupItem(bytes)).sortKey
+      let key = try #require(EncodedItem(bytes)).sortKey
       let found = try await finder.items(withPrefix: key)
       #expect(found.map(\.bytes) == [bytes], "seed \(random.seed), key \(key)")
     }
@@ -42,7 +43,7 @@ struct BackupItemFinderTests {
     }
     // All groups of one inode have a common prefix.
     let prefix = [2] + TestBackup.bytes(UInt64(6)).reversed()
-    let all = backup.items.filter { BackupItem($0)?.sortKey.starts(with: prefix) == true }
+    let all = backup.items.filter { EncodedItem($0)?.sortKey.starts(with: prefix) == true }
     #expect(try await finder.items(withPrefix: prefix).map(\.bytes) == all)
     var records: [[UInt8]] = []
     try await finder.forEachRecord { records.append($0.bytes) }

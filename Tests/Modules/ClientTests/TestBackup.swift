@@ -4,6 +4,7 @@ import BlocktreeSchema
 import Crypto
 import Foundation
 import Inodes
+import SnapshotItems
 import SwiftProtobuf
 import Synchronization
 import TestDomains
@@ -61,7 +62,7 @@ struct TestBackup {
   /// The numbers of records, groups, sessions, results, certificates and facts.
   private var counts: [UInt64] {
     func count(_ kind: UInt8) -> UInt64 { UInt64(self.items.count { $0[1] == kind }) }
-    return [count(1), UInt64(self.items.count { BackupItem($0)?.completesGroup == true }), 0, 0, count(5), 0]
+    return [count(1), UInt64(self.items.count { EncodedItem($0)?.completesGroup == true }), 0, 0, count(5), 0]
   }
 
   private var completeItems: [[UInt8]] { self.items + [[1, 7] + self.counts.flatMap(Self.bytes)] }

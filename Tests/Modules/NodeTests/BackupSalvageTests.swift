@@ -3,6 +3,7 @@
 import BlocktreeClient
 import Inodes
 import Sectors
+import SnapshotItems
 import TestSupport
 import Testing
 import Trust

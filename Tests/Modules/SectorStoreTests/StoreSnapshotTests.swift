@@ -2,6 +2,7 @@
 
 import Foundation
 import SectorStore
+import SnapshotItems
 import StoreSimulation
 import TestSupport
 import Testing
@@ -569,10 +570,22 @@ struct StoreSnapshotTests {
       .result(session, sequence: 1, bytes: []), .certificate(digest, bytes: [7]), .fact(key: "ä\0", value: [8]),
       .end(counts),
     ]
+    var random = SeededRandom(seed: 1)
     var last: SnapshotCursor?
     for item in items {
       let encoded = item.encoded()
       #expect(SnapshotItem(encoded: encoded) == item)
+      #expect(EncodedItem(encoded)?.sortKey == item.cursor.encoded())
+      for _ in 0..<200 {
+        var changed = encoded
+        changed[random.number(0...encoded.count - 1)] = UInt8(random.number(0...255))
+        // Searches parse only the beginning of an item, and salvages parse it within other bytes.
+        let slice: ArraySlice<UInt8> = ([0] + changed).dropFirst().prefix(random.number(0...2 * encoded.count))
+        guard let part = EncodedItem(beginning: slice) else { continue }
+        #expect(part.sortKey == EncodedItem(changed)?.sortKey)
+        if let outline = part.body?.verifiedOutline { #expect(encoded.starts(with: outline)) }
+        if let found = part.blocks(byteCount: 2) { #expect(found.count == 2) }
+      }
       #expect(SnapshotCursor(encoded: item.cursor.encoded()) == item.cursor)
       if let last { #expect(last < item.cursor) }
       last = item.cursor

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import SectorStore
+internal import SnapshotItems
 import Synchronization
 
 /// An index in memory with atomic transactions. It loses power together with a simulated disk.

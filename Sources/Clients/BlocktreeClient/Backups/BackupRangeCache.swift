@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import SnapshotItems
 internal import Trust
 
 /// Remembers at the target which piece belongs to each range digest of one cluster. No backup depends on it: a missing
@@ -85,7 +86,7 @@ actor BackupRangeCache {
 
   /// Empty if the bytes are damaged.
   static func decode(_ bytes: [UInt8]) -> [Digest32: Entry] {
-    var fields = BackupItem.BinaryFieldReader(bytes: bytes[...])
+    var fields = BinaryFieldReader(bytes: bytes[...])
     func takeDigest() -> Digest32? { fields.take(Digest32.byteCount).flatMap { Digest32(bytes: $0) } }
     guard let checksum = takeDigest(), checksum == Digest32(sha256: Array(fields.bytes)) else { return [:] }
     var entries: [Digest32: Entry] = [:]

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Inodes
+internal import SnapshotItems
 internal import SwiftProtobuf
 internal import Trust
 
@@ -56,18 +57,14 @@ struct BackupItemValidator: Sendable {
   private(set) var trailer: Blocktree_V1_BackupTrailer?
   private(set) var totalItemByteCount: UInt64 = 0
   private var itemCount: UInt64 = 0
-  private var receivedCounts = BackupItemCounts()
+  private var receivedCounts = SnapshotCounts()
   private var digest = RunningDigest()
   private var outlineDigest: RunningDigest = RunningDigest()
-  /// The start of an item that has not fully arrived.
-  private var partialItem: [UInt8] = []
-  /// The number of bytes that `partialItem` still lacks.
-  private var missingByteCount = 0
+  private var assembler: ItemAssembler = ItemAssembler()
   private var lastSortKey: [UInt8] = []
   /// The number of items of each kind, as stated by the last item. They must equal `receivedCounts`.
-  private var expectedCounts: BackupItemCounts?
+  private var expectedCounts: SnapshotCounts?
 
-  static let itemByteCountMax: UInt32 = 1_052_672
   static let itemsPerResponseMax = 4_096
   static let responseByteCountMax = 128 << 10
 
@@ -91,7 +88,7 @@ struct BackupItemValidator: Sendable {
 
   /// Takes complete items instead of a response.
   mutating func receive(items: [[UInt8]]) throws(BackupFault) {
-    guard self.header != nil, self.trailer == nil, self.missingByteCount == 0 else { throw .orderWrong }
+    guard self.header != nil, self.trailer == nil, self.assembler.isAtItemBoundary else { throw .orderWrong }
     for item in items { try self.checkOrderAndCount(item) }
   }
 
@@ -107,36 +104,22 @@ struct BackupItemValidator: Sendable {
     guard response.itemByteCounts.count <= Self.itemsPerResponseMax,
       response.items.count <= Self.responseByteCountMax, !response.items.isEmpty
     else { throw .itemMalformed }
-    var bytes = response.items[...]
     var items: [[UInt8]] = []
-    if self.missingByteCount > 0 { try self.extendPartialItem(from: &bytes, &items) }
-    for byteCount in response.itemByteCounts {
-      guard self.missingByteCount == 0, byteCount > 0, byteCount <= Self.itemByteCountMax else { throw .itemMalformed }
-      self.missingByteCount = Int(byteCount)
-      try self.extendPartialItem(from: &bytes, &items)
-    }
-    guard bytes.isEmpty else { throw .itemMalformed }
+    let isWellFormed: Bool =
+      (try? self.assembler.add(response.items, lengths: response.itemByteCounts, to: &items)) != nil
+    for item in items { try self.checkOrderAndCount(item) }
+    guard isWellFormed else { throw .itemMalformed }
     return items
-  }
-
-  private mutating func extendPartialItem(from bytes: inout Data, _ items: inout [[UInt8]]) throws(BackupFault) {
-    let piece = bytes.prefix(self.missingByteCount)
-    bytes = bytes.dropFirst(piece.count)
-    self.missingByteCount -= piece.count
-    self.partialItem.append(contentsOf: piece)
-    guard self.missingByteCount == 0 else { return }
-    try self.checkOrderAndCount(self.partialItem)
-    items.append(self.partialItem)
-    self.partialItem = []
   }
 
   private mutating func checkOrderAndCount(_ bytes: [UInt8]) throws(BackupFault) {
     guard self.expectedCounts == nil else { throw .orderWrong }
-    guard let item = BackupItem(bytes) else { throw .itemMalformed }
-    guard self.lastSortKey.lexicographicallyPrecedes(item.sortKey) else { throw .orderWrong }
-    self.lastSortKey = item.sortKey
-    self.receivedCounts.count(item)
-    if item.storedDataKind == .end { self.expectedCounts = item.statedBackupTotals }
+    guard let item = EncodedItem(bytes) else { throw .itemMalformed }
+    let key: [UInt8] = item.sortKey
+    guard self.lastSortKey.lexicographicallyPrecedes(key) else { throw .orderWrong }
+    self.lastSortKey = key
+    if item.kind != .blocks || item.completesGroup { self.receivedCounts.countRow(item.kind) }
+    if case .end(let counts) = item.head { self.expectedCounts = counts }
     self.digest.update(bytes)
     self.outlineDigest.update(BackupPiece.outline(of: bytes))
     self.itemCount += 1
@@ -144,9 +127,12 @@ struct BackupItemValidator: Sendable {
   }
 
   mutating func end(_ trailer: Blocktree_V1_BackupTrailer) throws(BackupFault) {
-    guard self.missingByteCount == 0 else { throw .itemMalformed }
-    guard let claimed = self.expectedCounts, claimed == self.receivedCounts,
-      BackupItemCounts(trailer) == self.receivedCounts,
+    guard self.assembler.isAtItemBoundary else { throw .itemMalformed }
+    let stated: [UInt64] = [
+      trailer.recordCount, trailer.groupCount, trailer.sessionCount, trailer.resultCount, trailer.certificateCount,
+      trailer.factCount,
+    ]
+    guard self.expectedCounts == self.receivedCounts, stated == self.receivedCounts.all,
       trailer.itemCount == self.itemCount, trailer.itemByteCount == self.totalItemByteCount
     else { throw .countsDiffer }
     var trailer = trailer
@@ -156,113 +142,5 @@ struct BackupItemValidator: Sendable {
     }
     guard Digest32(bytes: trailer.sha256) == self.digest.digest else { throw .digestWrong }
     self.trailer = trailer
-  }
-}
-
-/// Number of items of each kind.
-private struct BackupItemCounts: Hashable, Sendable {
-  var records: UInt64 = 0
-  var blockGroups: UInt64 = 0
-  var sessions: UInt64 = 0
-  var operationResults: UInt64 = 0
-  var certificates: UInt64 = 0
-  var facts: UInt64 = 0
-
-  init() {}
-
-  init(_ trailer: Blocktree_V1_BackupTrailer) {
-    self.records = trailer.recordCount
-    self.blockGroups = trailer.groupCount
-    self.sessions = trailer.sessionCount
-    self.operationResults = trailer.resultCount
-    self.certificates = trailer.certificateCount
-    self.facts = trailer.factCount
-  }
-
-  mutating func count(_ item: BackupItem) {
-    switch item.storedDataKind {
-    case .record: self.records += 1
-    case .blocks: if item.completesGroup { self.blockGroups += 1 }
-    case .session: self.sessions += 1
-    case .result: self.operationResults += 1
-    case .certificate: self.certificates += 1
-    case .fact: self.facts += 1
-    case .end: break
-    }
-  }
-}
-
-/// The kind and sort key of an encoded backup item, for checking the order and number of items without a store. The
-/// format is that of the store's snapshots.
-struct BackupItem {
-  enum Kind: UInt8 {
-    case record = 1
-    case blocks, session, result, certificate, fact, end
-  }
-
-  let storedDataKind: Kind
-  /// Items must be in ascending order of these bytes.
-  let sortKey: [UInt8]
-  /// For blocks: whether they are the last of their group.
-  private(set) var completesGroup = false
-  /// For the last item: how many items of each kind the backup contains.
-  fileprivate private(set) var statedBackupTotals = BackupItemCounts()
-
-  private static let formatVersion: UInt8 = 1
-
-  /// Nil if the bytes are not an item.
-  init?(_ bytes: [UInt8]) {
-    guard bytes.count >= 2, bytes[0] == Self.formatVersion, let kind = Kind(rawValue: bytes[1]) else { return nil }
-    self.storedDataKind = kind
-    var fields = BinaryFieldReader(bytes: bytes[2...])
-    var place = [kind.rawValue]
-    switch kind {
-    case .record:
-      guard let inode = fields.take(8) else { return nil }
-      place += inode.reversed()
-    case .blocks:
-      guard let inode = fields.take(8), let level = fields.take(1), let group = fields.take(8), fields.take(8) != nil,
-        let mask = fields.number(8), let skipped = fields.number(1), let count = fields.number(4), count > 0,
-        skipped + count <= UInt64(mask.nonzeroBitCount)
-      else { return nil }
-      place += inode.reversed() + level + group.reversed() + [UInt8(clamping: skipped + count)]
-      self.completesGroup = skipped + count == UInt64(mask.nonzeroBitCount)
-    case .session:
-      guard let session = fields.take(16) else { return nil }
-      place += session
-    case .result:
-      guard let session = fields.take(16), let sequence = fields.number(8) else { return nil }
-      // Sequence numbers are ordered as signed integers.
-      place += session + withUnsafeBytes(of: (sequence ^ 1 << 63).bigEndian, Array.init)
-    case .certificate:
-      guard let digest = fields.take(32) else { return nil }
-      place += digest
-    case .fact:
-      guard let count = fields.number(4), let key = fields.take(Int(count)) else { return nil }
-      place += key
-    case .end:
-      for field in [
-        \BackupItemCounts.records, \.blockGroups, \.sessions, \.operationResults, \.certificates, \.facts,
-      ] {
-        guard let number = fields.number(8) else { return nil }
-        self.statedBackupTotals[keyPath: field] = number
-      }
-    }
-    self.sortKey = place
-  }
-
-  struct BinaryFieldReader {
-    var bytes: ArraySlice<UInt8>
-
-    mutating func take(_ count: Int) -> ArraySlice<UInt8>? {
-      guard self.bytes.count >= count else { return nil }
-      defer { self.bytes = self.bytes.dropFirst(count) }
-      return self.bytes.prefix(count)
-    }
-
-    /// Reads a little-endian number of at most 8 bytes.
-    mutating func number(_ byteCount: Int) -> UInt64? {
-      self.take(byteCount)?.reversed().reduce(0) { $0 << 8 | UInt64($1) }
-    }
   }
 }

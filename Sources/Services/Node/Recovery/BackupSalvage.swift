@@ -4,6 +4,7 @@ internal import BlocktreeClient
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import SnapshotItems
 internal import Trust
 
 /// The files that a restore could not bring back, because the backup is damaged.

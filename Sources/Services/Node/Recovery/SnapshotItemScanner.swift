@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import SectorStore
+internal import SnapshotItems
 
 /// Finds items in damaged bytes by the checksums of their fields. Does not verify blocks.
 struct SnapshotItemScanner {
@@ -77,30 +78,6 @@ struct SnapshotItemScanner {
 
   /// The beginning of an item, up to and including its checksum; nil unless that matches.
   private static func verifiedFields(of bytes: ArraySlice<UInt8>) -> [UInt8]? {
-    bytes.withUnsafeBytes { raw in
-      guard raw.count > 2, raw[0] == 1, let kind = SnapshotItemKind(rawValue: raw[1]) else { return nil }
-      let (fixedByteCount, elementSizes): (Int, [Int]) = self.layout(of: kind)
-      var end: Int = 2 + fixedByteCount
-      for size in elementSizes {
-        guard end + 4 <= raw.count else { return nil }
-        end += 4 + size * Int(UInt32(littleEndian: raw.loadUnaligned(fromByteOffset: end, as: UInt32.self)))
-      }
-      guard end + 8 <= min(raw.count, self.fieldByteCountMax) else { return nil }
-      let checksum: UInt64 = UInt64(littleEndian: raw.loadUnaligned(fromByteOffset: end, as: UInt64.self))
-      return Checksum.of(UnsafeRawBufferPointer(rebasing: raw[..<end])) == checksum ? Array(raw[..<(end + 8)]) : nil
-    }
-  }
-
-  /// The size of the fixed fields, and of an element of each counted field after them. See the article "Snapshots".
-  private static func layout(of kind: SnapshotItemKind) -> (fixedByteCount: Int, elementSizes: [Int]) {
-    switch kind {
-    case .record: (20, [8, 1])
-    case .blocks: (34, [4])
-    case .session: (40, [1])
-    case .result: (24, [1])
-    case .certificate: (32, [1])
-    case .fact: (0, [1, 1])
-    case .end: (48, [])
-    }
+    EncodedItem(beginning: bytes.prefix(self.fieldByteCountMax))?.body?.verifiedOutline.map { Array($0) }
   }
 }

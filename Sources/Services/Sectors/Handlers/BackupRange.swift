@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import SectorStore
+internal import SnapshotItems
 internal import Trust
 
 /// A piece of a backup as the index describes it, so that a client can tell whether the blocks must be read.

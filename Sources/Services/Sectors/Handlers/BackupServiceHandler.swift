@@ -5,6 +5,7 @@ internal import Foundation
 package import GRPCCore
 internal import Inodes
 internal import SectorStore
+internal import SnapshotItems
 internal import SwiftProtobuf
 private import Synchronization
 internal import Transport

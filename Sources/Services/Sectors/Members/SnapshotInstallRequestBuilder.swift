@@ -2,6 +2,7 @@
 
 package import BlocktreeSchema
 internal import Foundation
+internal import SnapshotItems
 
 /// Converts items to requests of the stream, each with up to ``SnapshotLimits/requestByteCount`` bytes.
 package struct SnapshotInstallRequestBuilder: Sendable {
@@ -40,14 +41,12 @@ package struct SnapshotInstallRequestBuilder: Sendable {
 
 /// Reassembles the items of one stream from the requests made by ``SnapshotInstallRequestBuilder``.
 package struct SnapshotItemAssembler: Sendable {
-  /// The item that has not arrived completely.
-  private var incomplete: [UInt8] = []
-  private var remainingItemByteCount = 0
+  private var assembler: ItemAssembler = ItemAssembler()
 
   package init() {}
 
   /// Whether every item that began has arrived completely.
-  package var isAtItemBoundary: Bool { self.remainingItemByteCount == 0 }
+  package var isAtItemBoundary: Bool { self.assembler.isAtItemBoundary }
 
   /// Returns, in order, the encoded items that this request completes.
   package mutating func receive(_ request: Blocktree_V1_InstallRequest) throws(MemberError) -> [[UInt8]] {
@@ -58,29 +57,16 @@ package struct SnapshotItemAssembler: Sendable {
     guard request.items.count <= SnapshotLimits.acceptedRequestByteCountMax else {
       throw .tooLarge("items", limit: SnapshotLimits.acceptedRequestByteCountMax, found: request.items.count)
     }
-    var bytes = request.items[...]
     var items: [[UInt8]] = []
-    if self.remainingItemByteCount > 0 { self.completeItem(from: &bytes, &items) }
-    for byteCount in request.itemByteCounts {
-      guard self.remainingItemByteCount == 0, byteCount > 0 else { throw .invalid(field: "item_byte_counts") }
-      guard byteCount <= SnapshotLimits.itemByteCountMax else {
-        throw .tooLarge("item_byte_counts", limit: SnapshotLimits.itemByteCountMax, found: Int(byteCount))
+    do throws(ItemAssembler.Fault) {
+      try self.assembler.add(request.items, lengths: request.itemByteCounts, to: &items)
+    } catch {
+      switch error {
+      case .lengthWrong: throw .invalid(field: "item_byte_counts")
+      case .tooLarge(let count): throw .tooLarge("item_byte_counts", limit: EncodedItem.byteCountMax, found: count)
+      case .surplusBytes: throw .invalid(field: "items")
       }
-      self.remainingItemByteCount = Int(byteCount)
-      self.completeItem(from: &bytes, &items)
     }
-    guard bytes.isEmpty else { throw .invalid(field: "items") }
     return items
-  }
-
-  private mutating func completeItem(from bytes: inout Data, _ items: inout [[UInt8]]) {
-    let piece = bytes.prefix(self.remainingItemByteCount)
-    bytes = bytes.dropFirst(piece.count)
-    self.remainingItemByteCount -= piece.count
-    self.incomplete.append(contentsOf: piece)
-    if self.remainingItemByteCount == 0 {
-      items.append(self.incomplete)
-      self.incomplete = []
-    }
   }
 }

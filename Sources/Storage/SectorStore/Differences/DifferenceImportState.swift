@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// The receiver's side of the exchange: compares one window of rows after the other, and fetches the differences.
 struct DifferenceImportState: Sendable {
   private enum Expected: Sendable {
@@ -162,8 +164,7 @@ struct DifferenceImportState: Sendable {
   private func rowCount() throws(StoreError) -> UInt64 {
     let rows = try self.store.index.snapshot()
     defer { rows.close() }
-    let counts = try rows.rowCounts()
-    return counts.records + counts.blockGroups + counts.sessions + counts.results + counts.certificates + counts.facts
+    return try rows.rowCounts().all.reduce(0, +)
   }
 
   mutating func close() {

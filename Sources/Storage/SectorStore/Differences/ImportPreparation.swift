@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// Gives a ``PartialStore`` all rows that the receiver has, in steps of limited work: first those of an interrupted
 /// import, then those of the base. An unusable block becomes a hole, so that its group differs from the sender's.
 struct ImportPreparation: Sendable {

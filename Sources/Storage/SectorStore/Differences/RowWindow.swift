@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// Consecutive rows of one kind from an index, few enough to keep in memory.
 struct RowWindow: Sendable {
   private(set) var rows: [IndexRow] = []

@@ -2,6 +2,7 @@
 
 internal import Foundation
 internal import GRDB
+internal import SnapshotItems
 internal import Synchronization
 
 extension SQLiteIndex {

@@ -2,6 +2,7 @@
 
 internal import Foundation
 internal import GRDB
+internal import SnapshotItems
 
 /// A read transaction that stays open, on its own connection.
 ///

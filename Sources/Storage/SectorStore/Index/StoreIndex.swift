@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import SnapshotItems
+
 /// The state as of the last checkpoint, with lookup tables. ``SQLiteIndex`` is the real one; the power loss simulation
 /// has one in memory. All calls block, and may come from several threads.
 ///

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// The progress of a scrub. It stays valid after a restart.
 ///
 /// A pass verifies the header and SQLite's structure in one step, then the segments of the log, the rows of the index

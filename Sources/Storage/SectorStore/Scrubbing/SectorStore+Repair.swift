@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
 internal import Synchronization
 
 /// Repairs of damage that a scrub or a read has found.

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// The state of an import: the rows and blocks that are not durable yet, and the last item.
 struct SnapshotImportState: Sendable {
   /// The progress that is durable.

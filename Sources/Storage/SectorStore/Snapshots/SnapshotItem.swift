@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import SnapshotItems
+
 /// A piece of a ``StoreSnapshot``. All items in order, ending with ``end(_:)``, contain a whole store.
 package enum SnapshotItem: Hashable, Sendable {
   case record(StoredRecord)
@@ -12,9 +14,8 @@ package enum SnapshotItem: Hashable, Sendable {
   case end(SnapshotCounts)
 
   /// Maximum size of an encoded item.
-  package static let encodedBytesMax = Self.blockBytesMax + 4_096
-  /// Maximum number of block bytes in one item. A sector is at most this large.
-  static let blockBytesMax = 1 << 20
+  package static let encodedBytesMax: Int = EncodedItem.byteCountMax
+  static let blockBytesMax: Int = EncodedItem.blockByteCountMax
 
   /// The position of the item in its snapshot. Reading continues after it.
   package var cursor: SnapshotCursor {
@@ -59,27 +60,10 @@ package struct SnapshotBlocks: Hashable, Sendable {
   var isLast: Bool { self.earlierGroupBlockCount + self.checksums.count == self.presentBlockMask.nonzeroBitCount }
 }
 
-/// Number of rows of each kind in a snapshot.
-package struct SnapshotCounts: Hashable, Sendable {
-  package var records: UInt64 = 0
-  package var blockGroups: UInt64 = 0
-  package var sessions: UInt64 = 0
-  package var results: UInt64 = 0
-  package var certificates: UInt64 = 0
-  package var facts: UInt64 = 0
-
-  package init() {}
-
+extension SnapshotCounts {
   mutating func count(_ item: SnapshotItem) {
-    switch item {
-    case .record: self.records += 1
-    case .blocks(let blocks): if blocks.isLast { self.blockGroups += 1 }
-    case .session: self.sessions += 1
-    case .result: self.results += 1
-    case .certificate: self.certificates += 1
-    case .fact: self.facts += 1
-    case .end: break
-    }
+    if case .blocks(let blocks) = item, !blocks.isLast { return }
+    self.countRow(item.cursor.kind)
   }
 }
 
@@ -164,21 +148,13 @@ package enum SnapshotCursor: Hashable, Comparable, Sendable {
   }
 }
 
-/// The kinds of items, in their order.
-package enum SnapshotItemKind: UInt8, Sendable {
-  case record = 1
-  case blocks, session, result, certificate, fact, end
-}
-
 // MARK: Encoding
 
 extension SnapshotItem {
-  private static let formatVersion: UInt8 = 1
-
   /// Version, kind, fields, a checksum over these, and last the bytes of blocks, which have their own checksums.
   package func encoded() -> [UInt8] {
     var writer = ByteWriter()
-    writer.append(Self.formatVersion)
+    writer.append(EncodedItem.formatVersion)
     writer.append(self.cursor.kind.rawValue)
     var blockBytes: [UInt8] = []
     switch self {
@@ -221,52 +197,39 @@ extension SnapshotItem {
   /// Decodes an item; nil if any part is invalid, including length and checksum. The checksums of blocks are not
   /// verified here but by ``StoreFromSnapshotBuilder``, which knows the size of a block.
   package init?(encoded: [UInt8]) {
-    guard encoded.count <= Self.encodedBytesMax else { return nil }
-    var reader = ByteReader(encoded)
-    do throws(ByteReader.Malformed) {
-      guard try reader.read(UInt8.self) == Self.formatVersion,
-        let kind = SnapshotItemKind(rawValue: try reader.read()), var item = try Self.decodeFields(kind, &reader)
-      else { return nil }
-      let fieldsCount = encoded.count - reader.remaining
-      let checksum = encoded.withUnsafeBytes { Checksum.of(UnsafeRawBufferPointer(rebasing: $0[..<fieldsCount])) }
-      guard try reader.read(UInt64.self) == checksum else { return nil }
-      if case .blocks(var blocks) = item {
-        blocks.bytes = try reader.readRaw(reader.remaining)
-        item = .blocks(blocks)
-      }
-      guard reader.isAtEnd, item.isWithinLimits else { return nil }
-      self = item
-    } catch {
-      return nil
-    }
+    guard encoded.count <= Self.encodedBytesMax, let parsed = EncodedItem(encoded), let body = parsed.body,
+      body.verifiedOutline != nil, parsed.kind == .blocks || body.blocks.isEmpty,
+      let item = try? Self.item(parsed.head, body), item.isWithinLimits
+    else { return nil }
+    self = item
   }
 
-  private static func decodeFields(
-    _ kind: SnapshotItemKind, _ reader: inout ByteReader
+  private static func item(
+    _ head: EncodedItem.Head, _ body: EncodedItem.Body
   ) throws(ByteReader.Malformed) -> SnapshotItem? {
-    switch kind {
-    case .record: return .record(try reader.readRecord())
-    case .blocks:
-      let key = BlockGroupKey(inode: try reader.read(), level: try reader.read(), group: try reader.read())
+    var (numbers, list): (ByteReader, ByteReader) = (ByteReader(body.numbers), ByteReader(body.list))
+    let value: [UInt8] = Array(body.value)
+    switch head {
+    case .record(let inode):
+      var record = StoredRecord(
+        inode: inode, version: try numbers.read(), bytes: value, flags: RecordFlags(rawValue: try numbers.read()))
+      while !list.isAtEnd { record.parents.append(try list.read()) }
+      return .record(record)
+    case .blocks(let inode, let level, let group, let version, let mask, let part):
       var blocks = SnapshotBlocks(
-        key: key, version: try reader.read(), mask: try reader.read(), skipped: Int(try reader.read(UInt8.self)),
-        checksums: [], bytes: [])
-      for _ in 0..<(try reader.readCount(itemSize: 4)) { blocks.checksums.append(try reader.read()) }
+        key: BlockGroupKey(inode: inode, level: level, group: group), version: version, mask: mask,
+        skipped: part.lowerBound, checksums: [], bytes: Array(body.blocks))
+      while !list.isAtEnd { blocks.checksums.append(try list.read()) }
       return .blocks(blocks)
-    case .session:
-      let session = try reader.readSession()
-      var header = SessionHeader(
-        owner: [], openedAt: try reader.read(), highest: try reader.read(), lastUsed: LogIndex(try reader.read()))
-      header.owner = try reader.readCounted()
-      return .session(session, header)
-    case .result:
-      return .result(try reader.readSession(), sequence: try reader.read(), bytes: try reader.readCounted())
-    case .certificate: return .certificate(try reader.readDigest(), bytes: try reader.readCounted())
-    case .fact:
-      guard let key = String(validating: try reader.readCounted(), as: UTF8.self) else { return nil }
-      return .fact(key: key, value: try reader.readCounted())
-    case .end:
-      return .end(try reader.readCounts())
+    case .session(let id):
+      let header = SessionHeader(
+        owner: value, openedAt: try numbers.read(), highest: try numbers.read(), lastUsed: LogIndex(try numbers.read()))
+      return SessionID(Array(id)).map { .session($0, header) }
+    case .result(let id, let sequence):
+      return SessionID(Array(id)).map { .result($0, sequence: sequence, bytes: value) }
+    case .certificate(let digest): return Digest(Array(digest)).map { .certificate($0, bytes: value) }
+    case .fact(let key): return String(validating: key, as: UTF8.self).map { .fact(key: $0, value: value) }
+    case .end(let counts): return .end(counts)
     }
   }
 
@@ -308,6 +271,16 @@ extension SnapshotItem {
   }
 }
 
+extension EncodedItem.Body {
+  /// The outline, if its checksum matches.
+  package var verifiedOutline: ArraySlice<UInt8>? {
+    guard let outline = self.outline else { return nil }
+    var stated: BinaryFieldReader = BinaryFieldReader(bytes: outline.suffix(8))
+    let checksum: UInt64 = outline.dropLast(8).withUnsafeBytes { Checksum.of($0) }
+    return stated.number(8) == checksum ? outline : nil
+  }
+}
+
 extension ByteWriter {
   /// The log and snapshots both store a record in this form.
   mutating func append(_ record: StoredRecord) {
@@ -320,11 +293,7 @@ extension ByteWriter {
   }
 
   mutating func append(_ counts: SnapshotCounts) {
-    for count in [
-      counts.records, counts.blockGroups, counts.sessions, counts.results, counts.certificates, counts.facts,
-    ] {
-      self.append(count)
-    }
+    for count in counts.all { self.append(count) }
   }
 }
 
@@ -338,13 +307,8 @@ extension ByteReader {
   }
 
   mutating func readCounts() throws(Malformed) -> SnapshotCounts {
-    var counts = SnapshotCounts()
-    counts.records = try self.read()
-    counts.blockGroups = try self.read()
-    counts.sessions = try self.read()
-    counts.results = try self.read()
-    counts.certificates = try self.read()
-    counts.facts = try self.read()
+    let bytes: [UInt8] = try self.readRaw(SnapshotCounts.encodedByteCount)
+    guard let counts = SnapshotCounts(encoded: bytes[...]) else { throw Malformed() }
     return counts
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
 internal import Synchronization
 
 /// Creates a store from the items of a snapshot, in their order.

@@ -7,6 +7,7 @@ import NIOPosix
 import Raft
 import SectorStore
 import Sectors
+import SnapshotItems
 import SwiftProtobuf
 import Synchronization
 import TestClusters

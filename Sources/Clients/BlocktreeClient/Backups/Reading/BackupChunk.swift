@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
+
 /// An encoded item of a backup, and its sort key.
 struct KeyedBackupItem: Sendable {
   let key: [UInt8]
@@ -7,7 +9,7 @@ struct KeyedBackupItem: Sendable {
 
   /// Nil if the bytes are not an item.
   init?(_ bytes: [UInt8]) {
-    guard let item = BackupItem(bytes) else { return nil }
+    guard let item = EncodedItem(bytes) else { return nil }
     self.key = item.sortKey
     self.bytes = bytes
   }
@@ -26,7 +28,7 @@ struct BackupChunk: Sendable {
 
   /// The items of a damaged piece, as far as their lengths and keys are plausible.
   init(_ positions: Range<UInt64>, remains: [UInt8], damage: BlocktreeError) {
-    var fields: BackupItem.BinaryFieldReader = BackupItem.BinaryFieldReader(bytes: remains[...])
+    var fields: BinaryFieldReader = BinaryFieldReader(bytes: remains[...])
     var items: [KeyedBackupItem] = []
     while let count = fields.number(4), count > 0, let bytes = fields.take(Int(count)) {
       if let item = KeyedBackupItem(Array(bytes)) { items.append(item) }

@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import SnapshotItems
 private import Synchronization
 internal import Trust
 
@@ -80,7 +81,7 @@ final class BackupFileChunks: BackupChunkSource {
           guard let next = try await parts.next() else { return nil }
           items = next.message.items
         }
-        if let item = BackupItem(Array(items.prefix(Self.itemKeyPrefixByteCount))) {
+        if let item = EncodedItem(Array(items.prefix(Self.itemKeyPrefixByteCount))) {
           return BackupChunkStart(position: first.offset, key: item.sortKey)
         }
         break
@@ -100,22 +101,26 @@ final class BackupFileChunks: BackupChunkSource {
       guard var parts = try await self.parts(atOrAfter: position),
         let (first, byteCountBeforeItem) = try await self.nextPartWithItemStart(&parts)
       else { return nil }
-      var items = ItemAssembler()
-      try items.add(first.message.items.dropFirst(byteCountBeforeItem), first.message.itemByteCounts)
+      var assembler: ItemAssembler = ItemAssembler()
+      var items: [[UInt8]] = []
+      func add(_ bytes: Data, _ lengths: [UInt32]) throws {
+        do { try assembler.add(bytes, lengths: lengths, to: &items) } catch { throw BackupFault.itemMalformed }
+      }
+      try add(first.message.items.dropFirst(byteCountBeforeItem), first.message.itemByteCounts)
       var end = self.end
       while true {
         let previousDigest = parts.previousDigest
         guard let part = try await parts.next() else { break }
-        if items.byteCount >= Self.chunkByteCountMin, let continued = try part.continuedByteCount() {
-          try items.add(part.message.items.prefix(continued), [])
+        if assembler.byteCount >= Self.chunkByteCountMin, let continued = try part.continuedByteCount() {
+          try add(part.message.items.prefix(continued), [])
           end = part.offset
           self.cacheDigest(previousDigest, before: end)
           break
         }
-        try items.add(part.message.items, part.message.itemByteCounts)
+        try add(part.message.items, part.message.itemByteCounts)
       }
-      guard items.isComplete else { throw BackupFault.truncated }
-      return items.completeItems.isEmpty ? nil : try BackupChunk(first.offset..<end, items.completeItems)
+      guard assembler.isAtItemBoundary else { throw BackupFault.truncated }
+      return items.isEmpty ? nil : try BackupChunk(first.offset..<end, items)
     }
   }
 
@@ -154,38 +159,5 @@ final class BackupFileChunks: BackupChunkSource {
     do { return try await body() } catch let fault as BackupFault {
       throw BlocktreeError.backupDamaged(self.path, fault, at: offset)
     }
-  }
-}
-
-/// Assembles items from the bytes of consecutive parts. The first bytes must be the beginning of an item.
-private struct ItemAssembler {
-  private(set) var completeItems: [[UInt8]] = []
-  private(set) var byteCount = 0
-  private var partialItem: [UInt8] = []
-  private var missingByteCount = 0
-
-  var isComplete: Bool { self.missingByteCount == 0 }
-
-  mutating func add(_ bytes: Data, _ itemByteCounts: [UInt32]) throws(BackupFault) {
-    var bytes = bytes
-    self.extendPartialItem(from: &bytes)
-    for count in itemByteCounts {
-      guard self.isComplete, count > 0, count <= BackupItemValidator.itemByteCountMax else { throw .itemMalformed }
-      self.missingByteCount = Int(count)
-      self.extendPartialItem(from: &bytes)
-    }
-    guard bytes.isEmpty else { throw .itemMalformed }
-  }
-
-  private mutating func extendPartialItem(from bytes: inout Data) {
-    guard self.missingByteCount > 0 else { return }
-    let piece = bytes.prefix(self.missingByteCount)
-    bytes = bytes.dropFirst(piece.count)
-    self.missingByteCount -= piece.count
-    self.partialItem.append(contentsOf: piece)
-    guard self.missingByteCount == 0 else { return }
-    self.byteCount += self.partialItem.count
-    self.completeItems.append(self.partialItem)
-    self.partialItem = []
   }
 }

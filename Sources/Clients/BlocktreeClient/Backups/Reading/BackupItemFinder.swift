@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
 private import Synchronization
 
 /// Finds items of a backup by their keys. The items are sorted, so a binary search needs only a small part of the
@@ -43,7 +44,7 @@ final class BackupItemFinder: Sendable {
     while let chunk = try await self.source.chunk(atOrAfter: position) {
       if let damage = chunk.damage { throw damage }
       for item in chunk.items {
-        guard item.key.first == BackupItem.Kind.record.rawValue else { return }
+        guard item.key.first == SnapshotItemKind.record.rawValue else { return }
         try await body(item)
       }
       position = chunk.positions.upperBound

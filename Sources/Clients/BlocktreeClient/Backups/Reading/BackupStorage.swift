@@ -2,6 +2,7 @@
 
 internal import FoundationEssentials
 internal import Inodes
+internal import SnapshotItems
 internal import Trust
 
 /// Reads the encrypted files of one cluster from a backup.
@@ -12,7 +13,7 @@ struct BackupStorage: SealedStorage {
 
   /// Reads a record, and checks only its format; nil if the backup does not have the inode.
   func unverifiedRecord(of file: FileID) async throws -> InodeRecord? {
-    let items = try await self.finder.items(withPrefix: BackupItem.recordKey(InodeNumber(file.inode))) { _ in true }
+    let items = try await self.finder.items(withPrefix: EncodedItem.recordKey(file.inode)) { _ in true }
     guard let item = items.first else { return nil }
     guard let record = Self.record(in: item), FileID(record.fileID) == file else {
       throw BlocktreeError.damaged(file, "The record is malformed")
@@ -22,15 +23,16 @@ struct BackupStorage: SealedStorage {
 
   /// Nil if the item is not a record.
   static func record(in item: KeyedBackupItem) -> InodeRecord? {
-    BackupItem.record(in: item.bytes).flatMap { try? InodeRecord(serialized: $0) }
+    guard let parsed = EncodedItem(item.bytes), parsed.kind == .record, let body = parsed.body else { return nil }
+    return try? InodeRecord(serialized: [UInt8](body.value))
   }
 
   func certificateChains(_ digests: [Digest32]) async throws -> [Digest32: CertificateChain] {
     var chains: [Digest32: CertificateChain] = [:]
     for digest in digests {
-      let items = try await self.finder.items(withPrefix: BackupItem.certificateKey(digest)) { _ in true }
-      guard let bytes = items.first.flatMap({ BackupItem.certificateChain(in: $0.bytes) }),
-        let chain = try? CertificateChain(bytes: bytes), chain.digest == digest
+      let items = try await self.finder.items(withPrefix: EncodedItem.certificateKey(digest.bytes)) { _ in true }
+      guard let bytes = items.first.flatMap({ EncodedItem($0.bytes)?.body?.value }),
+        let chain = try? CertificateChain(bytes: [UInt8](bytes)), chain.digest == digest
       else { continue }
       chains[digest] = chain
     }
@@ -42,15 +44,15 @@ struct BackupStorage: SealedStorage {
   ) async throws -> [UInt64: Data] {
     var found: [UInt64: Data] = [:]
     let wanted = Set(indexes)
-    for group in Set(indexes.map { $0 / BackupItem.blocksPerGroup }).sorted() {
-      let prefix = BackupItem.blocksKeyPrefix(InodeNumber(file.inode), level: level, group: group)
-      let items = try await self.finder.items(withPrefix: prefix) { BackupItem($0.bytes)?.completesGroup ?? false }
+    for group in Set(indexes.map { $0 / EncodedItem.blocksPerGroup }).sorted() {
+      let prefix = EncodedItem.groupKey(file.inode, level: UInt8(clamping: level), group: group)
+      let items = try await self.finder.items(withPrefix: prefix) { EncodedItem($0.bytes)?.completesGroup ?? false }
       for item in items {
-        guard let blocks = BackupItem.blocks(in: item.bytes, byteCount: byteCount) else {
+        guard let blocks = EncodedItem(item.bytes)?.blocks(byteCount: byteCount) else {
           throw BlocktreeError.damaged(file, "A group of sectors in the backup is malformed", part: "group \(group)")
         }
         for (number, bytes) in blocks {
-          let index = group * BackupItem.blocksPerGroup + number
+          let index = group * EncodedItem.blocksPerGroup + number
           if wanted.contains(index) { found[index] = Data(bytes) }
         }
       }

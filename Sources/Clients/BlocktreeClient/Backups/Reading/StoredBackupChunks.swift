@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import SnapshotItems
 private import Synchronization
 
 /// The chunks of a backup in a store. Each piece of the backup is a chunk, and its number is its position.
@@ -48,7 +49,7 @@ final class StoredBackupChunks: BackupChunkSource {
     guard let piece = try await self.piece(at: position) else { return nil }
     // The first four bytes are the length of the first item.
     if !verifying, let start = try await self.store.readUnverifiedStart(of: piece, count: Self.itemKeyPrefixByteCount),
-      let item = BackupItem(Array(start.dropFirst(4)))
+      let item = EncodedItem(Array(start.dropFirst(4)))
     {
       return BackupChunkStart(position: position, key: item.sortKey)
     }

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Inodes
+internal import SnapshotItems
 internal import SwiftProtobuf
 internal import Trust
 
@@ -56,7 +57,7 @@ package struct BackupRemains {
 
   /// For each entry, the stored piece whose digest differs from it in at most one bit.
   private func pieces(inDamagedList bytes: [UInt8]) throws -> [BackupPiece?] {
-    var entries: BackupItem.BinaryFieldReader = BackupItem.BinaryFieldReader(bytes: bytes[...])
+    var entries: BinaryFieldReader = BinaryFieldReader(bytes: bytes[...])
     var pieces: [BackupPiece?] = []
     while let entry = entries.take(BackupPieceListBuilder.entryByteCount) {
       var found: BackupPiece?
@@ -99,7 +100,7 @@ package struct BackupRemains {
 
   /// The part at an index and its end, if it has the structure of one. Ignores its digest.
   private static func part(in bytes: [UInt8], at index: Int) -> (Blocktree_V1_BackupResponse, end: Int)? {
-    var fields: BackupItem.BinaryFieldReader = BackupItem.BinaryFieldReader(bytes: bytes[index...])
+    var fields: BinaryFieldReader = BinaryFieldReader(bytes: bytes[index...])
     guard let count = fields.number(4), count > 0, count <= BackupFormat.messageByteCountMax,
       let encoded = fields.take(Int(count)), fields.take(Digest32.byteCount) != nil,
       let message = try? Blocktree_V1_BackupResponse(serializedBytes: Array(encoded)),

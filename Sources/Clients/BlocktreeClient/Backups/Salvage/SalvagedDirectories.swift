@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import SnapshotItems
 internal import Trust
 
 /// Keeps the directories and certificates of a damaged backup in memory, to find the paths of lost files.
@@ -14,7 +15,7 @@ package struct SalvagedDirectories: Sendable {
 
   /// Adds the next encoded item: the record or blocks of a directory, or a certificate.
   package mutating func add(_ item: [UInt8]) {
-    let isCertificate: Bool = BackupItem(item)?.storedDataKind == .certificate
+    let isCertificate: Bool = EncodedItem(item)?.kind == .certificate
     guard self.byteCount < (isCertificate ? 2 : 1) * Self.byteCountMax else { return }
     self.items.append(item)
     self.byteCount += item.count
