@@ -21,7 +21,9 @@ let strict: [SwiftSetting] =
 // For tests, optimize only modules that compute a lot or process each byte. The others spend their time waiting, and
 // compile three times as fast without optimization. `make simulate FAST=1` sets this to optimize all.
 let isOptimized = Context.environment["BLOCKTREE_OPTIMIZED"] != nil
-let directing = strict + (forTests && !isOptimized ? [.unsafeFlags(["-Onone"])] : [])
+// Without the second option, the compiler would check the declarations of these modules twice.
+let unoptimized: SwiftSetting = .unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])
+let directing = strict + (forTests && !isOptimized ? [unoptimized] : [])
 
 // SwiftPM indexes test modules to find XCTest tests. That needs no data about the modules that they import.
 let testSettings =
@@ -106,15 +108,15 @@ let package = Package(
 package.targets += folder(
   "Sources/Base",
   [
-    module("Actors", ["Support"]),
+    module("Actors", ["Support"], settings: directing),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "SnapshotItems", "Trust", .crypto, .hashTree, .protobuf]),
     module("JSONSyntax", []),
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("SnapshotItems", []),
     module("Support", []),
-    module("Telemetry", []),
-    module("Traces", [.tracing]),
+    module("Telemetry", [], settings: directing),
+    module("Traces", [.tracing], settings: directing),
     module("Trust", ["CSymmetric", "Support", .crypto, .x509, .asn1]),
   ])
 
@@ -158,7 +160,7 @@ package.targets += folder(
     module(
       "Links", ["BlocktreeSchema", "Support", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
       settings: directing),
-    module("Resolver", ["CAres", "Support"]),
+    module("Resolver", ["CAres", "Support"], settings: directing),
     module("Routes", ["Trust"]),
     module(
       "Transport",
@@ -193,7 +195,7 @@ package.targets += folder(
     // SwiftPM runs a plugin again when files of its target's folder come or go. So that has a link to Schema.
     .target(
       name: "BlocktreeSchema", dependencies: [.grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
-      swiftSettings: strict, plugins: ["SchemaPlugin"]),
+      swiftSettings: directing, plugins: ["SchemaPlugin"]),
     // Turns Schema into Swift in each build.
     .plugin(name: "SchemaPlugin", capability: .buildTool()),
   ])
@@ -254,7 +256,7 @@ package.targets += folder(
     // Embeds the scripts, styles and icons of Web in each build.
     .plugin(name: "AssetsPlugin", capability: .buildTool()),
     // The kernel's protocol for filesystems in user space.
-    module("FUSE", [.nioCore, .nioPosix]),
+    module("FUSE", [.nioCore, .nioPosix], settings: directing),
     // Mounts directories of a domain as folders.
     module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto], settings: directing),
     // JSON for protobuf messages whose types are known only at run time.
@@ -369,7 +371,7 @@ package.targets += folder(
       [
         "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
         "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
-      ]),
+      ], settings: directing),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
     module("FilePromises", ["BlocktreeClient"], settings: directing),
@@ -383,7 +385,7 @@ package.targets += folder(
       "simulate", ["Raft", "RaftSimulation"], settings: strict),
     program(
       "simulate-domain", ["DomainSimulation"],
-      settings: strict),
+      settings: directing),
     // A disk and an index in memory that can fail in every way.
     module("StoreSimulation", ["SectorStore", "SnapshotItems", "TestSupport"]),
   ])
@@ -398,7 +400,7 @@ package.targets += folder(
         "BlocktreeClient", "BlocktreeSchema", "TestSupport", "Transport", "Trust", .grpcCore, .nioCore, .nioPosix,
       ], settings: directing),
     // A real DNS server for tests.
-    module("DNSFixture", ["TestSupport"]),
+    module("DNSFixture", ["TestSupport"], settings: directing),
     // Clusters of whole nodes that run in the test's own process.
     module(
       "EmbeddedClusters",
@@ -415,7 +417,7 @@ package.targets += folder(
         .grpcCore, .logging, .nioCore, .nioPosix,
       ], settings: directing),
     // Domains for tests, with principals and their credentials.
-    module("TestDomains", ["Trust"]),
+    module("TestDomains", ["Trust"], settings: directing),
     // Shared helpers for random tests.
     module("TestSupport", ["Signals"]),
   ])
