@@ -12,48 +12,6 @@ import Testing
 struct DelegatedClusterTests {
   private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
-  @Test("nested delegated directories form one tree, and each survives the loss of one process")
-  func nested() async throws {
-    var random = SeededRandom(for: "nested delegation")
-    try await DaemonCluster.with(3) { cluster in
-      try await cluster.withClient { client in
-        try await client.makeDirectory("/site")
-        try await client.write(Self.bytes("old"), to: "/site/old")
-      }
-      let site = try await cluster.add(3, to: "/site")
-      try await cluster.withClient { _ = try await $0.makeDirectory("/site/lab") }
-      let lab = try await cluster.add(3, to: "/site/lab")
-      try await cluster.withClient { client in
-        let places = ["/", "/site/", "/site/lab/"]
-        for (number, place) in places.enumerated() {
-          let info = try await client.write(Self.bytes(place), to: place + "file")
-          #expect(info.id.generation == UInt64(number + 1))
-        }
-        // Files from before the delegation stay in the first cluster.
-        #expect(try await client.stat("/site/old").id.generation == 1)
-        #expect(try await client.readAll("/site/old").bytes == Self.bytes("old"))
-        #expect(try await client.stat("/site").servedByGeneration == 2)
-        // The owner of a directory operates its cluster.
-        let backup = "\(cluster.directory(0))-backup"
-        try await eventually("the cluster knows who owns its directory") {
-          (try? await cluster.btrpc("cluster", "backup", backup, "--path", "/site")) != nil
-        }
-        try await cluster.btrpc("cluster", "verify-backup", backup)
-        for group in [cluster.members, site, lab] {
-          await cluster.kill(group[Int.random(in: group.indices, using: &random)])
-        }
-        for place in places {
-          #expect(try await client.readAll(place + "file").bytes == Self.bytes(place))
-          try await client.write(Self.bytes("again"), to: place + "file")
-          try await client.makeDirectory(place + "directory")
-          try await client.write(Self.bytes("deep"), to: place + "directory/file")
-          try await client.rename(place + "directory/file", to: place + "directory/renamed")
-          #expect(try await client.readAll(place + "directory/renamed").bytes == Self.bytes("deep"))
-        }
-      }
-    }
-  }
-
   @Test("the tree stays usable when a delegated directory loses its process, and the error names the directory")
   func lostSite() async throws {
     try await DaemonCluster.with(1) { cluster in

@@ -51,6 +51,7 @@ struct DelegatedOperatingTests {
         try await cluster.btrpc("cluster", "backup", backup, "--path", "/site")
         return try Data(contentsOf: URL(filePath: backup)).find(name) != nil
       }
+      try await cluster.btrpc("cluster", "verify-backup", backup)
       try await cluster.withClient { _ = try await $0.write([4], to: "/site/d/too-late") }
       for member in site { await cluster.kill(member) }
       try await cluster.withClient { client in

@@ -20,14 +20,13 @@ struct DemoStepsTests {
 
   private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
-  @Test(
-    "four clusters serve one tree, which survives the loss of one process in each, and of one whole cluster",
-    .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
+  @Test("four clusters serve one tree, which survives the loss of one process in each, and of one whole cluster")
   func tour() async throws {
     var random = SeededRandom(for: "tour of four clusters")
-    try await DaemonCluster.with(3, on: .namespaces, spare: 9) { cluster in
+    try await DaemonCluster.with(3) { cluster in
       for site in Self.places.dropFirst() {
         try await cluster.withClient { _ = try await $0.makeDirectory(site) }
+        try await cluster.withClient { _ = try await $0.write(Self.bytes("old"), to: site + "/old") }
         try await cluster.add(3, to: site)
       }
       try await Self.look(around: cluster)
@@ -47,6 +46,7 @@ struct DemoStepsTests {
         }
         for load in loads { try await load.progress(by: 20) }
       }
+      try await Self.changeNames(in: cluster)
       for victim in victims { try await cluster.start(victim) }
       for load in loads {
         try await load.verify()
@@ -90,6 +90,9 @@ struct DemoStepsTests {
         let nearest = try await client.find(.nearest, service: "filesystem", scope: place + "/papers/old").found
         #expect(nearest.directory == place)
       }
+      // Files from before a delegation stay in the cluster above.
+      #expect(try await client.stat("/site-a/old").id.generation == 1)
+      #expect(try await client.readAll("/site-a/old").bytes == Self.bytes("old"))
       let routes = try await client.knownRoutes().routes
       #expect(routes.isEmpty || routes.allSatisfy { !$0.processes.isEmpty })
     }
@@ -99,6 +102,20 @@ struct DemoStepsTests {
     #expect(try await cluster.btrpc("cat", "/site-b/lab/papers/moved.txt") == ["/site-a/plan"])
     try await cluster.btrpc("mv", "/site-b/lab/papers/moved.txt", "/site-a/papers/plan.txt")
     #expect(try await cluster.btrpc("ls", "/").contains { $0.contains("site-b") })
+  }
+
+  /// A name directly in a delegated directory needs two clusters. The loads work further down.
+  private static func changeNames(in cluster: DaemonCluster) async throws {
+    try await cluster.withClient { client in
+      for place in Self.places {
+        #expect(try await client.readAll(place + "/renamed.txt").bytes == Self.bytes(place + "/plan\n"))
+        try await client.write(Self.bytes("again"), to: place + "/renamed.txt")
+        try await client.makeDirectory(place + "/directory")
+        try await client.write(Self.bytes("deep"), to: place + "/directory/file")
+        try await client.rename(place + "/directory/file", to: place + "/directory/renamed")
+        #expect(try await client.readAll(place + "/directory/renamed").bytes == Self.bytes("deep"))
+      }
+    }
   }
 
   // MARK: Losing a cluster
