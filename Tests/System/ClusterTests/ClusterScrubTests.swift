@@ -15,22 +15,24 @@ struct ClusterScrubTests {
     case sectors, nodes
   }
 
-  @Test("a scrub repairs sectors and tree nodes from the other members, and counts them", arguments: Blocks.allCases)
-  func healBlocks(_ blocks: Blocks) async throws {
-    var random = SeededRandom(for: "heal \(blocks)")
+  @Test("a scrub repairs sectors and tree nodes from the other members, and counts them")
+  func healBlocks() async throws {
+    var random = SeededRandom(for: "heal blocks")
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let member = Int.random(in: 0..<3, using: &random)
-      // There are so few tree nodes that a random third can be none.
-      let count = try cluster.damageBlocks(of: member, blocks.rawValue, one: blocks == .nodes ? 1 : 3, &random)
-      #expect(count > 0)
-      let pass = try await cluster.scrub(member)
-      // Some of the damaged blocks are free: a scrub does not look at these.
-      #expect(pass.last.found > 0 && pass.last.found <= UInt64(count))
-      #expect(pass.last.healed == pass.last.found && pass.damages.isEmpty)
+      for blocks in Blocks.allCases {
+        // There are so few tree nodes that a random third can be none.
+        let count = try cluster.damageBlocks(of: member, blocks.rawValue, one: blocks == .nodes ? 1 : 3, &random)
+        #expect(count > 0, "\(blocks)")
+        let pass = try await cluster.scrub(member)
+        // Some of the damaged blocks are free: a scrub does not look at these.
+        #expect(pass.last.found > 0 && pass.last.found <= UInt64(count), "\(blocks)")
+        #expect(pass.last.healed == pass.last.found && pass.damages.isEmpty, "\(blocks)")
+        let again = try await cluster.scrub(member)
+        #expect(again.last.found == 0 && again.last.number > pass.last.number, "\(blocks)")
+      }
       #expect(try await cluster.read(files, at: member) == [])
-      let again = try await cluster.scrub(member)
-      #expect(again.last.found == 0 && again.last.number > pass.last.number)
       // The repair has not damaged the other members.
       for other in cluster.members where other != member { #expect(try await cluster.scrub(other).last.found == 0) }
     }
