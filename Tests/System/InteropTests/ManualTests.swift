@@ -7,11 +7,16 @@ import Testing
 /// Runs the commands of the manual, page by page. CONTRIBUTING.md says how pages are written for that.
 @Suite("The manual", .timeLimit(.minutes(15)), .timed)
 struct ManualTests {
-  /// The README, and the pages in `docs` that have commands.
+  /// The README, and the pages in `docs` that have commands. A page does not run by itself if another page starts from
+  /// all of its commands.
   static let pages: [String] = {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: Installed.page("docs").path())) ?? []
-    return ["README.md"]
-      + names.sorted().map { "docs/\($0)" }.filter { !((try? ManualStep.all(of: Installed.page($0))) ?? []).isEmpty }
+    let paths: [String] = names.sorted().map { "docs/\($0)" }
+    let all: [[ManualStep]] = paths.map { (try? ManualStep.all(of: Installed.page($0))) ?? [] }
+    let needed = zip(paths, all).filter { _, steps in
+      !steps.isEmpty && !all.contains { $0.count > steps.count && $0.starts(with: steps) }
+    }
+    return ["README.md"] + needed.map { $0.0 }
   }()
 
   @Test("the commands of a page work as they stand, and print what the page shows", arguments: pages)
@@ -39,7 +44,7 @@ struct ManualTests {
 }
 
 /// A command of a page, and the output that the page shows.
-private struct ManualStep {
+private struct ManualStep: Equatable {
   var command: String
   var output: [String] = []
 
@@ -55,6 +60,7 @@ private struct ManualStep {
   /// - Parameter section: the anchor of the last section to read; nil for the whole page.
   static func all(of page: URL, through section: Substring? = nil) throws -> [ManualStep] {
     let folder = page.deletingLastPathComponent()
+    let fileName = /(?:#|\/\/) (\w+\.(?:py|proto|sh))/
     var steps: [ManualStep] = []
     var isLastSection = false
     var isInside = false
@@ -71,7 +77,7 @@ private struct ManualStep {
         if isProgram, let last = steps.indices.last { steps[last].command += "\nEND" }
         isInside = line == "```console"
         isProgram = false
-      } else if let name = line.firstMatch(of: /^(?:#|\/\/) (\w+\.(?:py|proto|sh))$/)?.1 {
+      } else if let name = line.wholeMatch(of: fileName)?.1 {
         isProgram = true
         steps.append(ManualStep(command: "cat > \(name) <<'END'"))
       } else if isProgram, let last = steps.indices.last {
@@ -93,24 +99,25 @@ private struct ManualStep {
   /// Whether lines of the same shape were printed, in any order. Other lines are allowed if the page has a line `…`.
   func isShown(by printed: String) -> Bool {
     // Bash reports at any time that a job was killed.
-    var left = printed.components(separatedBy: "\n").map(Self.shape).filter { !$0.isEmpty && !$0.contains(" Killed ") }
-    for line in self.output.filter({ $0 != "…" }).map(Self.shape) where !line.isEmpty {
+    var left = Self.shapes(printed).filter { !$0.contains(" Killed ") }
+    for line in Self.shapes(self.output.filter { $0 != "…" }.joined(separator: "\n")) {
       guard let place = left.firstIndex(of: line) else { return false }
       left.remove(at: place)
     }
     return left.isEmpty || self.output.contains("…")
   }
 
-  /// A line with 0 in place of each id, number, size and time, and one 0 for several in a row.
-  private static func shape(_ line: String) -> String {
+  /// The lines that are not empty, with 0 in place of each id, number, size and time, and one 0 for several in a row.
+  private static func shapes(_ text: String) -> [String] {
     let code = /([0-9A-Z]{4}-){3}[0-9A-Z]{5}/
     // Further backups within the same second are numbered.
     let backup = /[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}-[0-9]{2}-[0-9]{2}Z(-[0-9]+)?/
-    let named = line.replacing(code, with: "0").replacing(backup, with: "0").replacing(/[a-z0-9]{16,}/, with: "0")
+    let named = text.replacing(code, with: "0").replacing(backup, with: "0").replacing(/[a-z0-9]{16,}/, with: "0")
     let counted = named.replacing(/[0-9]+(\.[0-9]+)?/, with: "0")
     let measured = counted.replacing(/0([KMGTP]?i?B?|ms|µs|[smh])(?![A-Za-z0-9])/, with: "0")
-    let words: String = measured.split(separator: " ").joined(separator: " ")
-    return words.replacing(/0( 0)+/, with: "0")
+    let zeros = /0( 0)+/
+    let lines: [String] = measured.components(separatedBy: "\n").map { $0.split(separator: " ").joined(separator: " ") }
+    return lines.filter { !$0.isEmpty }.map { $0.replacing(zeros, with: "0") }
   }
 }
 
