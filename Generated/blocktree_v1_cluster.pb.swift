@@ -451,11 +451,40 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   /// Clears the value of `nearerMember`. Subsequent reads from it will return its default value.
   public mutating func clearNearerMember() {_uniqueStorage()._nearerMember = nil}
 
+  /// The background jobs of the answering member that keep failing, sorted by name. At most 32. Empty from earlier
+  /// releases.
+  public var failingJobs: [Blocktree_V1_ClusterFailingJob] {
+    get {_storage._failingJobs}
+    set {_uniqueStorage()._failingJobs = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another process
+/// does not count as a failure.
+public nonisolated struct Blocktree_V1_ClusterFailingJob: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The job, for people, such as "publishing the address". At most 100 bytes.
+  public var name: String = String()
+
+  /// Seconds since the first failure after the last success.
+  public var durationSeconds: UInt32 = 0
+
+  /// The last error, for people, in at most 2,000 bytes. It can name paths, so it is empty unless the caller may call
+  /// Scrub.
+  public var lastError: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// A member that would commit much faster than the leader. It takes over after a minute.
@@ -989,7 +1018,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0\u{3}failing_jobs\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -1019,6 +1048,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _supportedFormatLevel: UInt32 = 0
     var _capabilities: UInt32 = 0
     var _nearerMember: Blocktree_V1_ClusterNearerMember? = nil
+    var _failingJobs: [Blocktree_V1_ClusterFailingJob] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1056,6 +1086,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _supportedFormatLevel = source._supportedFormatLevel
       _capabilities = source._capabilities
       _nearerMember = source._nearerMember
+      _failingJobs = source._failingJobs
     }
   }
 
@@ -1101,6 +1132,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 25: try { try decoder.decodeSingularUInt32Field(value: &_storage._supportedFormatLevel) }()
         case 26: try { try decoder.decodeSingularUInt32Field(value: &_storage._capabilities) }()
         case 27: try { try decoder.decodeSingularMessageField(value: &_storage._nearerMember) }()
+        case 28: try { try decoder.decodeRepeatedMessageField(value: &_storage._failingJobs) }()
         default: break
         }
       }
@@ -1194,6 +1226,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       try { if let v = _storage._nearerMember {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 27)
       } }()
+      if !_storage._failingJobs.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._failingJobs, fieldNumber: 28)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1230,10 +1265,51 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._supportedFormatLevel != rhs_storage._supportedFormatLevel {return false}
         if _storage._capabilities != rhs_storage._capabilities {return false}
         if _storage._nearerMember != rhs_storage._nearerMember {return false}
+        if _storage._failingJobs != rhs_storage._failingJobs {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterFailingJob: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterFailingJob"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}duration_seconds\0\u{3}last_error\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.durationSeconds) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.lastError) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if self.durationSeconds != 0 {
+      try visitor.visitSingularUInt32Field(value: self.durationSeconds, fieldNumber: 2)
+    }
+    if !self.lastError.isEmpty {
+      try visitor.visitSingularStringField(value: self.lastError, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterFailingJob, rhs: Blocktree_V1_ClusterFailingJob) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.durationSeconds != rhs.durationSeconds {return false}
+    if lhs.lastError != rhs.lastError {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

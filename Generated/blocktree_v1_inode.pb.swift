@@ -289,7 +289,7 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
     set {_uniqueStorage()._actingFor = newValue}
   }
 
-  /// The fencing token of the writer's lock; 0 for none.
+  /// Locks do not use this number. A writer must keep it, because a lower one is refused.
   public var fencingToken: UInt64 {
     get {_storage._fencingToken}
     set {_uniqueStorage()._fencingToken = newValue}

@@ -273,7 +273,7 @@ type ContentPart struct {
 	// The path of the principal for which a filesystem service has signed this part. Empty if the signer acted for
 	// itself.
 	ActingFor string `protobuf:"bytes,12,opt,name=acting_for,json=actingFor,proto3" json:"acting_for,omitempty"`
-	// The fencing token of the writer's lock; 0 for none.
+	// Locks do not use this number. A writer must keep it, because a lower one is refused.
 	FencingToken uint64 `protobuf:"varint,13,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	// The earlier keys of the file, newest first, each sealed with the key of the next epoch. Present while sectors still
 	// use them.
