@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import JSONSyntax
+internal import Support
 
 /// A JSON file with settings: `node.json`, or the file of `--config`.
 struct SettingsFile {
