@@ -51,6 +51,15 @@ final class RcloneUploadsTests {
     #expect(self.put(over: "2") == nil)
   }
 
+  @Test("A retry is recognized in another Unicode form")
+  func otherForm() {
+    let decomposed = WebPath(names: ["e\u{301}"])
+    _ = self.uploads.begin(decomposed, over: .absent, now: self.now)
+    _ = self.uploads.takeCleanup(of: decomposed, now: self.now)
+    let required = self.uploads.begin(WebPath(names: ["\u{E9}"]), over: .tagged("1"), now: self.now)
+    #expect(required == .absent)
+  }
+
   @Test("Just after a restart, only listed files are removed")
   func restart() {
     self.uploads = RcloneUploads(now: self.now)

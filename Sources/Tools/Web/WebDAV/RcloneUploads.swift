@@ -28,7 +28,8 @@ package struct RcloneUploads: Sendable {
   private static let restartWindow: Duration = .seconds(60)
 
   private let started: Instant
-  private var uploads: [WebPath: Upload] = [:]
+  /// By the names of the path, which are equal in any Unicode form. A retry uses the form that rclone has listed.
+  private var uploads: [[String]: Upload] = [:]
   /// Nil once the restart no longer matters.
   private var listedSinceStart: Set<WebPath>? = []
 
@@ -39,7 +40,7 @@ package struct RcloneUploads: Sendable {
   package mutating func begin(_ path: WebPath, over present: Version?, now: Instant) -> Version? {
     var upload: Upload = Upload(state: .running, changed: now, original: present.map { ($0, now) })
     var required: Version?
-    if let former = self.uploads.removeValue(forKey: path), [.failed, .cleanupRefused].contains(former.state),
+    if let former = self.uploads.removeValue(forKey: path.names), [.failed, .cleanupRefused].contains(former.state),
       let original = former.original, now - original.seen < Self.retryWindow
     {
       // bisync resolves a conflict by moving the other version away.
@@ -49,21 +50,21 @@ package struct RcloneUploads: Sendable {
     if self.uploads.count >= Self.countMax, let oldest = self.uploads.min(by: { $0.value.changed < $1.value.changed }) {
       self.uploads[oldest.key] = nil
     }
-    self.uploads[path] = upload
+    self.uploads[path.names] = upload
     return required
   }
 
   package mutating func end(_ path: WebPath, begun: Instant, isStored: Bool, now: Instant) {
     // The server may notice a broken connection only after the cleanup or the retry.
-    guard var upload = self.uploads[path], upload.state == .running, upload.changed == begun else { return }
+    guard var upload = self.uploads[path.names], upload.state == .running, upload.changed == begun else { return }
     (upload.state, upload.changed) = (isStored ? .stored : .failed, now)
     upload.original?.seen += now - begun
     if isStored { upload.original = nil }
-    self.uploads[path] = upload
+    self.uploads[path.names] = upload
   }
 
   package mutating func noteListing(of path: WebPath, now: Instant) {
-    if self.uploads[path]?.state == .stored { self.uploads[path] = nil }
+    if self.uploads[path.names]?.state == .stored { self.uploads[path.names] = nil }
     self.listedSinceStart?.insert(path)
     if now - self.started >= Self.restartWindow || self.listedSinceStart?.count == Self.countMax {
       self.listedSinceStart = nil
@@ -71,17 +72,17 @@ package struct RcloneUploads: Sendable {
   }
 
   /// A client that has read the newer version may replace it.
-  package mutating func noteDownload(of path: WebPath) { self.uploads[path]?.original = nil }
+  package mutating func noteDownload(of path: WebPath) { self.uploads[path.names]?.original = nil }
 
   /// Whether a DELETE is the cleanup after an upload. Each upload has only one.
   package mutating func takeCleanup(of path: WebPath, now: Instant) -> Bool {
     guard !path.meansDirectory else { return false }
-    guard let upload = self.uploads[path] else {
+    guard let upload = self.uploads[path.names] else {
       // rclone looks at a file before it removes it on purpose.
       guard now - self.started < Self.restartWindow, let listed = self.listedSinceStart else { return false }
       return listed.isDisjoint(with: [path, path.parent ?? .root])
     }
-    self.uploads[path]?.state = .cleanupRefused
+    self.uploads[path.names]?.state = .cleanupRefused
     return upload.state == .running || upload.state != .cleanupRefused && now - upload.changed < Self.cleanupWindow
   }
 }
