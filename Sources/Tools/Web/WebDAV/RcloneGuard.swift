@@ -7,6 +7,8 @@ private import Synchronization
 
 /// Applies ``RcloneUploads`` to requests. Other programs mean their DELETE: Finder removes its own empty file.
 final class RcloneGuard: Sendable {
+  private static let refusalStatuses: [HTTPResponse.Status] = [.preconditionFailed, .locked, .insufficientStorage]
+
   private let uploads: Mutex<RcloneUploads> = Mutex(RcloneUploads(now: .now))
 
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
@@ -39,6 +41,7 @@ final class RcloneGuard: Sendable {
     }
     let finish: @Sendable (Response) -> Response = { response in
       self.uploads.withLock { $0.end(path, begun: begun, isStored: response.status.kind == .successful, now: .now) }
+      if Self.refusalStatuses.contains(response.status) { self.uploads.withLock { $0.noteRefusal(of: path, now: .now) } }
       guard addsCondition, response.status == .preconditionFailed else { return response }
       return .plain(.preconditionFailed, "The file has changed since your upload failed. Download or rename it first.")
     }

@@ -30,6 +30,8 @@ package struct RcloneUploads: Sendable {
   private let started: Instant
   /// By the names of the path, which are equal in any Unicode form. A retry uses the form that rclone has listed.
   private var uploads: [[String]: Upload] = [:]
+  /// Refused uploads whose DELETE is outstanding, oldest first. Overlapping runs send one each for the same path.
+  private var refusals: [(names: [String], time: Instant)] = []
   /// Nil once the restart no longer matters.
   private var listedSinceStart: Set<WebPath>? = []
 
@@ -63,6 +65,11 @@ package struct RcloneUploads: Sendable {
     self.uploads[path.names] = upload
   }
 
+  package mutating func noteRefusal(of path: WebPath, now: Instant) {
+    if self.refusals.count >= Self.countMax { self.refusals.removeFirst() }
+    self.refusals.append((names: path.names, time: now))
+  }
+
   package mutating func noteListing(of path: WebPath, now: Instant) {
     if self.uploads[path.names]?.state == .stored { self.uploads[path.names] = nil }
     self.listedSinceStart?.insert(path)
@@ -77,6 +84,12 @@ package struct RcloneUploads: Sendable {
   /// Whether a DELETE is the cleanup after an upload. Each upload has only one.
   package mutating func takeCleanup(of path: WebPath, now: Instant) -> Bool {
     guard !path.meansDirectory else { return false }
+    self.refusals.removeAll { now - $0.time >= Self.cleanupWindow }
+    if let index = self.refusals.firstIndex(where: { $0.names == path.names }) {
+      self.refusals.remove(at: index)
+      if self.uploads[path.names]?.state == .failed { self.uploads[path.names]?.state = .cleanupRefused }
+      return true
+    }
     guard let upload = self.uploads[path.names] else {
       // rclone looks at a file before it removes it on purpose.
       guard now - self.started < Self.restartWindow, let listed = self.listedSinceStart else { return false }

@@ -135,6 +135,16 @@ SEQUENCES = {
         PROPFIND a 207 | {rclone} | Depth: 0
         DELETE a 204 | {rclone}
     """,
+    "rclone-runs-twice": """
+        bob PUT a 201 | body one
+        bob LOCK a 200
+        PUT a 423 | {rclone} | body ann
+        PUT a 423 | {rclone} | body ann
+        bob UNLOCK a 204 | Lock-Token: {0}
+        DELETE a 409 | {rclone}
+        DELETE a 409 | {rclone}
+        DELETE a 204 | {rclone}
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
