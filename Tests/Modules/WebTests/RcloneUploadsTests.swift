@@ -11,7 +11,7 @@ final class RcloneUploadsTests {
 
   @discardableResult
   private func put(over tag: String, isStored: Bool = false) -> RcloneUploads.Version? {
-    defer { self.uploads.end(self.path, begun: self.now, isStored: isStored, now: self.now) }
+    defer { self.uploads.end(self.path, begun: self.now, storedTag: isStored ? "own" : nil, now: self.now) }
     return self.uploads.begin(self.path, over: .tagged(tag), now: self.now)
   }
 
@@ -35,7 +35,7 @@ final class RcloneUploadsTests {
     _ = self.uploads.begin(self.path, over: .absent, now: begun)
     self.now += .seconds(600)
     #expect(self.refusesRemoval())
-    self.uploads.end(self.path, begun: begun, isStored: false, now: self.now)
+    self.uploads.end(self.path, begun: begun, storedTag: nil, now: self.now)
     #expect(!self.refusesRemoval())
     #expect(self.put(over: "1") == .absent)
   }
@@ -58,6 +58,12 @@ final class RcloneUploadsTests {
     _ = self.uploads.takeCleanup(of: decomposed, now: self.now)
     let required = self.uploads.begin(WebPath(names: ["\u{E9}"]), over: .tagged("1"), now: self.now)
     #expect(required == .absent)
+  }
+
+  @Test("After a lost answer, a retry may replace only the stored upload")
+  func lostAnswer() {
+    self.put(over: "1", isStored: true)
+    #expect(self.put(over: "2") == .tagged("own"))
   }
 
   @Test("Just after a restart, only listed files are removed")

@@ -17,7 +17,7 @@ final class RcloneGuard: Sendable {
     }
     switch request.method {
     case "PUT": return await self.put(request, on: path, dav)
-    case "PROPFIND": self.uploads.withLock { $0.noteListing(of: path, now: .now) }
+    case "PROPFIND": return await self.list(request, on: path, dav)
     case "GET": self.uploads.withLock { $0.noteDownload(of: path) }
     case "DELETE" where self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) }):
       // rclone does not repeat the request after this status.
@@ -25,6 +25,24 @@ final class RcloneGuard: Sendable {
     default: break
     }
     return await dav.answer(request, on: path)
+  }
+
+  private func list(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
+    let result: RequestHeadResult = await dav.answer(request, on: path)
+    guard case .body(let read) = result else { return result }
+    return .body { content in
+      let response: Response = await read(content)
+      // Check afterwards, to notice each save that the response can show.
+      let mayShowLaterSave: Bool = await self.mayHaveLaterSave(at: path, dav.site)
+      self.uploads.withLock { $0.noteListing(of: path, mayShowLaterSave: mayShowLaterSave, now: .now) }
+      return response
+    }
+  }
+
+  private func mayHaveLaterSave(at path: WebPath, _ site: WebSite) async -> Bool {
+    guard let tag = self.uploads.withLock({ $0.uncheckedTag(of: path) }) else { return false }
+    guard let info = try? await site.client.stat(site.names.stored(path).text) else { return true }
+    return EntityTag(tag)?.namesContent(of: info) != true
   }
 
   private func put(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
@@ -40,7 +58,8 @@ final class RcloneGuard: Sendable {
       }
     }
     let finish: @Sendable (Response) -> Response = { response in
-      self.uploads.withLock { $0.end(path, begun: begun, isStored: response.status.kind == .successful, now: .now) }
+      let tag: String? = response.status.kind == .successful ? response.headers[.eTag] : nil
+      self.uploads.withLock { $0.end(path, begun: begun, storedTag: tag, now: .now) }
       if Self.refusalStatuses.contains(response.status) { self.uploads.withLock { $0.noteRefusal(of: path, now: .now) } }
       guard addsCondition, response.status == .preconditionFailed else { return response }
       return .plain(.preconditionFailed, "The file has changed since your upload failed. Download or rename it first.")

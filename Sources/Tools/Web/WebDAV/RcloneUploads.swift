@@ -17,7 +17,7 @@ package struct RcloneUploads: Sendable {
   private struct Upload {
     var state: State
     var changed: Instant
-    /// The version that the first attempt would have replaced, and when an attempt last found it.
+    /// The version that the first attempt would have replaced or has stored, and when an attempt last found it.
     var original: (version: Version, seen: Instant)?
   }
 
@@ -42,8 +42,8 @@ package struct RcloneUploads: Sendable {
   package mutating func begin(_ path: WebPath, over present: Version?, now: Instant) -> Version? {
     var upload: Upload = Upload(state: .running, changed: now, original: present.map { ($0, now) })
     var required: Version?
-    if let former = self.uploads.removeValue(forKey: path.names), [.failed, .cleanupRefused].contains(former.state),
-      let original = former.original, now - original.seen < Self.retryWindow
+    if let former = self.uploads.removeValue(forKey: path.names), let original = former.original,
+      now - original.seen < Self.retryWindow
     {
       // bisync resolves a conflict by moving the other version away.
       required = present == .absent ? .absent : original.version
@@ -56,12 +56,13 @@ package struct RcloneUploads: Sendable {
     return required
   }
 
-  package mutating func end(_ path: WebPath, begun: Instant, isStored: Bool, now: Instant) {
+  /// - Parameter storedTag: the entity tag of the new version; nil if the upload has failed.
+  package mutating func end(_ path: WebPath, begun: Instant, storedTag: String?, now: Instant) {
+    if let storedTag { self.uploads[path.names]?.original = (version: Version.tagged(storedTag), seen: now) }
     // The server may notice a broken connection only after the cleanup or the retry.
     guard var upload = self.uploads[path.names], upload.state == .running, upload.changed == begun else { return }
-    (upload.state, upload.changed) = (isStored ? .stored : .failed, now)
-    upload.original?.seen += now - begun
-    if isStored { upload.original = nil }
+    (upload.state, upload.changed) = (storedTag != nil ? .stored : .failed, now)
+    if storedTag == nil { upload.original?.seen += now - begun }
     self.uploads[path.names] = upload
   }
 
@@ -70,8 +71,17 @@ package struct RcloneUploads: Sendable {
     self.refusals.append((names: path.names, time: now))
   }
 
-  package mutating func noteListing(of path: WebPath, now: Instant) {
-    if self.uploads[path.names]?.state == .stored { self.uploads[path.names] = nil }
+  /// The entity tag of a stored upload that rclone has yet to check.
+  package func uncheckedTag(of path: WebPath) -> String? {
+    guard let upload = self.uploads[path.names], upload.state == .stored,
+      case .tagged(let tag)? = upload.original?.version
+    else { return nil }
+    return tag
+  }
+
+  /// - Parameter mayShowLaterSave: rclone takes a later save of another size for its own damaged upload.
+  package mutating func noteListing(of path: WebPath, mayShowLaterSave: Bool = false, now: Instant) {
+    if !mayShowLaterSave, self.uploads[path.names]?.state == .stored { self.uploads[path.names] = nil }
     self.listedSinceStart?.insert(path)
     if now - self.started >= Self.restartWindow || self.listedSinceStart?.count == Self.countMax {
       self.listedSinceStart = nil

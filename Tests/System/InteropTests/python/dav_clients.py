@@ -145,6 +145,14 @@ SEQUENCES = {
         DELETE a 409 | {rclone}
         DELETE a 204 | {rclone}
     """,
+    "rclone-checks-a-later-save": """
+        PUT a 201 | {rclone} | body ann
+        bob PUT a 204 | body longer
+        PROPFIND a 207 | {rclone} | Depth: 0
+        DELETE a 409 | {rclone}
+        PUT a 412 | {rclone} | body ann
+        GET a 200 | has longer$
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
