@@ -48,7 +48,8 @@ final class RcloneGuard: Sendable {
   private func put(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     let present: RcloneUploads.Version? = try? await Self.version(at: path, dav.site)
     let begun: ContinuousClock.Instant = .now
-    let required: RcloneUploads.Version? = self.uploads.withLock { $0.begin(path, over: present, now: begun) }
+    // A first attempt must not replace a save that arrives during the upload.
+    let required: RcloneUploads.Version? = self.uploads.withLock { $0.begin(path, over: present, now: begun) } ?? present
     var request: RequestHead = request
     let addsCondition: Bool = required != nil && ChangeCondition(putting: request) == .none
     if addsCondition, let required {
@@ -62,7 +63,7 @@ final class RcloneGuard: Sendable {
       self.uploads.withLock { $0.end(path, begun: begun, storedTag: tag, now: .now) }
       if Self.refusalStatuses.contains(response.status) { self.uploads.withLock { $0.noteRefusal(of: path, now: .now) } }
       guard addsCondition, response.status == .preconditionFailed else { return response }
-      return .plain(.preconditionFailed, "The file has changed since your upload failed. Download or rename it first.")
+      return .plain(.preconditionFailed, "The file has changed since your upload began. Download or rename it first.")
     }
     switch await dav.answer(request, on: path) {
     case .response(let response): return .response(finish(response))
@@ -70,7 +71,11 @@ final class RcloneGuard: Sendable {
     }
   }
 
+  /// Throws for a symbolic link without a target, which no condition can describe.
   private static func version(at path: WebPath, _ site: WebSite) async throws -> RcloneUploads.Version {
-    try await site.client.statIfExists(site.names.stored(path)).map { .tagged($0.entityTag) } ?? .absent
+    let stored: WebPath = try await site.names.stored(path)
+    guard var info = try await site.client.statIfExists(stored, followsLink: false) else { return .absent }
+    if info.type == .symbolicLink { info = try await site.client.stat(stored.text) }
+    return .tagged(info.entityTag)
   }
 }

@@ -11,6 +11,7 @@ import http.client
 import json
 import pathlib
 import re
+import socket
 import subprocess
 import sys
 
@@ -256,8 +257,25 @@ def replay(line, folder, tokens, senders):
     tokens += response.headers.get_all("Lock-Token", [])
 
 
+def save_during_upload(senders: dict[str, dict[str, str]]) -> None:
+    """Bob's save survives a running upload of rclone, whether the name was free or taken."""
+    assert send("PUT", "/dav/team/taken", senders["bob"], "one")[0].status == 201
+    headers = {**senders["ann"], "User-Agent": "rclone/v1.73.3", "Expect": "100-continue", "Content-Length": "3"}
+    for target in ["/dav/team/free", "/dav/team/taken"]:
+        connection = http.client.HTTPConnection(sys.argv[1], timeout=120)
+        connection.request("PUT", target, headers=headers)
+        # The server asks for the body after it has looked at the file.
+        connection.sock.recv(1, socket.MSG_PEEK)
+        send("PUT", target, senders["bob"], "bob")
+        connection.send(b"ann")
+        assert connection.getresponse().status == 412, target
+        connection.close()
+        assert send("GET", target, senders["bob"])[1].endswith("bob"), target
+
+
 def main():
     senders = log_in()
+    save_during_upload(senders)
     for name, lines in SEQUENCES.items():
         tokens = []
         for line in ["MKCOL /dav{dir} 201", *lines.strip().splitlines()]:
