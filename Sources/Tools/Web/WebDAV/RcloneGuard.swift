@@ -49,7 +49,8 @@ final class RcloneGuard: Sendable {
     let present: RcloneUploads.Version? = try? await Self.version(at: path, dav.site)
     let begun: ContinuousClock.Instant = .now
     // A first attempt must not replace a save that arrives during the upload.
-    let required: RcloneUploads.Version? = self.uploads.withLock { $0.begin(path, over: present, now: begun) } ?? present
+    let required: RcloneUploads.Version? =
+      self.uploads.withLock { $0.begin(path, over: present, now: begun) } ?? present
     var request: RequestHead = request
     let addsCondition: Bool = required != nil && ChangeCondition(putting: request) == .none
     if addsCondition, let required {
@@ -61,7 +62,9 @@ final class RcloneGuard: Sendable {
     let finish: @Sendable (Response) -> Response = { response in
       let tag: String? = response.status.kind == .successful ? response.headers[.eTag] : nil
       self.uploads.withLock { $0.end(path, begun: begun, storedTag: tag, now: .now) }
-      if Self.refusalStatuses.contains(response.status) { self.uploads.withLock { $0.noteRefusal(of: path, now: .now) } }
+      if Self.refusalStatuses.contains(response.status) {
+        self.uploads.withLock { $0.noteRefusal(of: path, now: .now) }
+      }
       guard addsCondition, response.status == .preconditionFailed else { return response }
       return .plain(.preconditionFailed, "The file has changed since your upload began. Download or rename it first.")
     }
