@@ -8,7 +8,11 @@ private import Synchronization
 // Other disks can be mounted inside the folder. If the kernel drops the name of a mount point, it unmounts the disk. So
 // it must keep the name if a process does not answer, or refuses access for a moment.
 extension MountedTree {
-  package func timeoutReply(to request: FUSERequest) -> FUSEReply { self.failureReply(request, EIO) }
+  package func timeoutReply(to request: FUSERequest) -> FUSEReply {
+    // The request's task only sees a cancellation, which is not logged.
+    self.logError(MountErrno(EIO, "timed out waiting for the domain"), of: request.operation, request.node)
+    return self.failureReply(request, EIO)
+  }
 
   /// The answer to a failed request.
   func failureReply(_ request: FUSERequest, _ number: Int32) -> FUSEReply {

@@ -51,7 +51,7 @@ struct DeferredLookupErrorsTests {
     }
   }
 
-  @Test("Timeouts count as errors, and a name that was removed is gone")
+  @Test("Timeouts are logged as errors, and a name that was removed is gone")
   func others() async throws {
     try await Mounted.run { mount in
       let file = try await mount.entry(.mknod(name: "f", mode: 0o640, device: 0))
@@ -62,6 +62,7 @@ struct DeferredLookupErrorsTests {
       #expect(entry.node == file.node && entry.attributes.mode == file.attributes.mode)
       #expect(mount.filesystem.timeoutReply(to: mount.request(.lookup(name: "g"))) == .failed(EIO))
       #expect(mount.filesystem.timeoutReply(to: mount.request(.getattr(nil), in: file.node)) == .failed(EIO))
+      #expect(mount.notes.last == "getattr /f: Input/output error (timed out waiting for the domain)")
       try await mount.tree.remove(TreePath(parsing: "/f"), .file)
       #expect(await mount.ask(.lookup(name: "f")) == .failed(ENOENT))
     }

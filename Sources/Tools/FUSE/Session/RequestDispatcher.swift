@@ -207,12 +207,9 @@ final class RequestDispatcher: Sendable {
       state.requests.recordProgress(progress, now: now)
       return (state.requests.markTimeoutsAnswered(at: now), state.requests.dueSignalChecks(at: now))
     }
-    for (unique, lookup, task) in late {
-      if let lookup {
-        self.sendTimeoutReply(lookup, .entry)
-      } else {
-        _ = self.replyDevice.send(KernelReply(unique: unique, errno: EIO))
-      }
+    for (_, request, task) in late {
+      // A lookup can get an entry. Other requests get an error, whose encoding does not depend on the form.
+      self.sendTimeoutReply(request, .entry)
       task?.cancel()
     }
     for unique in doubtful { self.checkForCancellingSignal(unique) }

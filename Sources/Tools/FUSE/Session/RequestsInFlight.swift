@@ -8,9 +8,7 @@ struct RequestsInFlight {
     /// Nil for a request that waits for a lock.
     var deadline: NIODeadline?
     let byteCount: Int
-    let callingThreadID: UInt32
-    /// The request, if it is a lookup: the answer decides whether the kernel keeps the name.
-    let lookup: FUSERequest?
+    let request: FUSERequest
     /// The last progress number of the filesystem.
     var progress: UInt64 = 0
     var task: Task<Void, Never>?
@@ -62,7 +60,7 @@ struct RequestsInFlight {
     guard lateCount < self.limits.requestCountMax || request.operation.isRelease else { return .tooManyTimedOut }
     let flight = RequestState(
       deadline: isWaiting ? nil : now + TimeAmount(self.limits.timeout), byteCount: request.operation.dataByteCount,
-      callingThreadID: request.callingThreadID, lookup: request.operation.isLookup ? request : nil)
+      request: request)
     self.requestStates[request.unique] = flight
     self.adjustCounts(flight, 1)
     return .accepted
@@ -85,7 +83,7 @@ struct RequestsInFlight {
   mutating func end(_ unique: UInt64) { self.requestStates[unique] = nil }
 
   /// The thread that waits for a request, to check whether a signal is ending its program.
-  func thread(waitingFor unique: UInt64) -> UInt32? { self.requestStates[unique]?.callingThreadID }
+  func thread(waitingFor unique: UInt64) -> UInt32? { self.requestStates[unique]?.request.callingThreadID }
 
   /// Handles a signal to a program that waits for an answer.
   ///
@@ -133,14 +131,12 @@ struct RequestsInFlight {
   }
 
   /// Marks timed-out requests as answered. The caller must answer and cancel them.
-  ///
-  /// - Returns: the timed-out requests; `lookup` is set for lookups.
   mutating func markTimeoutsAnswered(
     at now: NIODeadline
-  ) -> [(unique: UInt64, lookup: FUSERequest?, task: Task<Void, Never>?)] {
+  ) -> [(unique: UInt64, request: FUSERequest, task: Task<Void, Never>?)] {
     let late = self.requestStates.filter { !$0.value.isAnswered && $0.value.deadline.map { $0 <= now } ?? false }
     for unique in late.keys { _ = self.markAnswered(unique) }
-    return late.map { ($0.key, $0.value.lookup, $0.value.task) }
+    return late.map { ($0.key, $0.value.request, $0.value.task) }
   }
 
   /// All running tasks.
@@ -159,10 +155,6 @@ struct RequestsInFlight {
 extension FUSEOperation {
   fileprivate var mayWaitForever: Bool {
     if case .setlk(_, _, waits: true) = self { true } else { false }
-  }
-
-  fileprivate var isLookup: Bool {
-    if case .lookup = self { true } else { false }
   }
 
   fileprivate var isRelease: Bool {
