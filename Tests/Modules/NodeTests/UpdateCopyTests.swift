@@ -76,6 +76,22 @@ struct UpdateCopyTests {
     }
   }
 
+  @Test("--update separates the names of a hard link that was split")
+  func splitLinks() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        Self.functions + """
+          both() { test "$(copied put -r t /)" = "$1"; test "$(copied get -r /t out | wc -w)" = $2; same; }
+          split() { cp -p $1 new; mv new $1; }
+          mkdir t out; echo A > t/a; for name in b c d; do ln t/a t/$name; done; both "/t/a /t/b /t/c /t/d" 4
+          split t/c; ln -f t/c t/d; both "/t/c /t/d" 2; both "" 0
+          split t/a; both /t/b 1; both "" 0
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
   @Test("Without --update, an unchanged tree adds nothing to the trash")
   func noVersions() async throws {
     try await EmbeddedCluster.with { cluster in

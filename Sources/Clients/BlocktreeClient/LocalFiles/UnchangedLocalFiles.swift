@@ -13,6 +13,8 @@ package final class UnchangedLocalFiles: Sendable {
   private let storedTime: @Sendable (Timestamp, _ beside: String) throws -> Timestamp
   /// Nanoseconds, by device.
   private let timeSteps: Mutex<[UInt64: Int128]> = Mutex([:])
+  /// The original of each local file that has several names.
+  private let originals: Mutex<[LocalFile.Identity: FileID]> = Mutex([:])
 
   /// - Parameter storedTime: the time that the disk of a file stores instead of a given one.
   package init(
@@ -50,8 +52,20 @@ package final class UnchangedLocalFiles: Sendable {
     else { return nil }
     let former: UInt32 = UInt32(local.mode.rawValue)
     let mode: UInt32 = LocalFile.localMode(info.mode, ofGroup: local.group, former: former)
+    if local.linkCount == 1 { return (path, local, mode) }
     // Further names, such as those in a snapshot, must keep their permissions.
-    return mode == former || local.linkCount == 1 ? (path, local, mode) : nil
+    guard mode == former else { return nil }
+    // A named file is overwritten in place, so a copy would not separate its names.
+    guard isNamed || self.assign(local.identity, to: info.id) else { return nil }
+    return (path, local, mode)
+  }
+
+  /// Returns false if the local file is already the copy of another file, as after a hard link was split.
+  private func assign(_ local: LocalFile.Identity, to original: FileID) -> Bool {
+    self.originals.withLock { originals in
+      if originals[local] == nil { originals[local] = original }
+      return originals[local] == original
+    }
   }
 
   /// Accepts a symbolic link with the original's target and time as its copy.

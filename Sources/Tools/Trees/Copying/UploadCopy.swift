@@ -107,6 +107,18 @@ package struct UploadCopy: Sendable {
     var presentFiles: PresentFiles
     /// The paths written so far; nil for a single source, which cannot cause conflicts.
     var written: Set<RemotePath>?
+    /// The local original of each present file that has several names.
+    var originals: [FileID: LocalFile.Identity] = [:]
+
+    /// Marks items as changed if their destination is a hard link to the copy of another local file.
+    mutating func markSplitLinks(in items: inout [Item]) {
+      for index in items.indices where items[index].isUnchanged && items[index].description.kind == .file {
+        guard let present = items[index].present, present.linkCount > 1 else { continue }
+        let identity: LocalFile.Identity = items[index].description.identity
+        if self.originals[present.id] == nil { self.originals[present.id] = identity }
+        items[index].isUnchanged = self.originals[present.id] == identity
+      }
+    }
 
     func isLinkedName(_ path: RemotePath) -> Bool {
       self.written?.contains(path) == true && self.linkedNames.values.joined().contains { $0.remote == path }
@@ -128,7 +140,9 @@ package struct UploadCopy: Sendable {
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
       for page in pairs.pages {
-        for item in try await self.describeTops(page, &deferredSteps.presentFiles) {
+        var items: [Item] = try await self.describeTops(page, &deferredSteps.presentFiles)
+        deferredSteps.markSplitLinks(in: &items)
+        for item in items {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
         }
       }
@@ -311,6 +325,7 @@ package struct UploadCopy: Sendable {
           (pair.present, pair.parent) = (present[pair.remote], item.remote)
           return pair
         })
+      deferredSteps.markSplitLinks(in: &items)
       if !isOpen, items.contains(where: \.needsEntry) {
         _ = await self.open(info, for: item)
         isOpen = true

@@ -28,7 +28,8 @@ struct Put: ClientCommand {
 
       --update compares symbolic links by target and time, and replaces files that you may not list. If only the mode \
       differs, it sets the mode, or replaces a file with several names. Such a file is skipped only if its existing \
-      names are one matching file, or cannot be joined; missing names are added. --json lists only the copied files.
+      names are one matching file, or cannot be joined; missing names are added. Names that no longer belong to one \
+      file are separated. --json lists only the copied files.
 
       A resumed transfer repeats at most about 24 MiB, and that much of a pipe stays in memory. A file starts again, \
       and a pipe fails, if the stored pieces are gone, the directory or your credential has a new key, the cluster was \
