@@ -92,6 +92,23 @@ struct UpdateCopyTests {
     }
   }
 
+  @Test("--update repeats the failed copy of a read-only file with hard links")
+  func failedCopy() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        """
+        echo old > a; ln a b; touch -d 2001-01-01 a; chmod 444 a; btrpc mkdir /t; btrpc put -r a b /t
+        chmod 644 a; echo new > a; chmod 444 a; btrpc chmod 555 /t
+        if btrpc put -r --update a b /t 2> said; then exit 1; fi
+        if grep 'separate files' said; then exit 1; fi
+        btrpc chmod 755 /t; btrpc put -r --update a b /t
+        test "$(btrpc cat /t/a /t/b | xargs)" = "new new"
+        """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
   @Test("Without --update, an unchanged tree adds nothing to the trash")
   func noVersions() async throws {
     try await EmbeddedCluster.with { cluster in

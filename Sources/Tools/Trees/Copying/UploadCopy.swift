@@ -152,7 +152,7 @@ package struct UploadCopy: Sendable {
     try await self.setAttributes(of: deferredSteps.modeChanges)
     for (first, others) in deferredSteps.pendingHardLinks {
       for item in others { try await self.link(item, to: first) }
-      if first.isLinkedReadOnly { try await self.setAttributes(first) }
+      if first.isLinkedReadOnly, self.hasCurrentContent(first) { try await self.setAttributes(first) }
     }
     // Deeper directories come first, because the mode of a directory may close it. The first source of a path counts.
     var paths: Set<RemotePath> = []
@@ -418,12 +418,15 @@ package struct UploadCopy: Sendable {
     return try await self.client.setAttributes(path, changes, followsLink: false)
   }
 
+  /// Whether a name of a file with hard links was copied, or needed no copy. Otherwise an older file may have the name.
+  /// That file must not get the item's time, or the next update would skip it.
+  private func hasCurrentContent(_ item: Item) -> Bool { item.isUnchanged || self.copiedNames.contains(item.remote) }
+
   /// Adds another name of a copied file.
   private func link(_ item: Item, to first: Item) async throws {
     let existing: String = first.remote.text
     do {
-      // If the first name was not copied, an older file may still have it.
-      guard first.isUnchanged || self.copiedNames.contains(first.remote) else {
+      guard self.hasCurrentContent(first) else {
         throw CommandFailure("\(existing): this was not copied")
       }
       if first.isUnchanged, first.isLinkedReadOnly {
@@ -445,10 +448,11 @@ package struct UploadCopy: Sendable {
       try self.results.reportError(PathFailure(path: item.remote.text, error: error))
     } catch {
       // This fails if the names are in different clusters, the file has too many names, or its copy has failed.
+      let needsCopy: Bool = !(item.isUnchanged && item.hasPresentMode)
+      if needsCopy { try await self.copyFile(item) }
+      guard self.hasCurrentContent(item) else { return }
       self.results.recordUncopied(.hardLink, of: item.local)
-      if item.isUnchanged, item.hasPresentMode { return }
-      try await self.copyFile(item)
-      if item.isLinkedReadOnly { try await self.setAttributes(item) }
+      if needsCopy, item.isLinkedReadOnly { try await self.setAttributes(item) }
     }
   }
 
