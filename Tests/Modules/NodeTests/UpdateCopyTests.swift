@@ -68,6 +68,7 @@ struct UpdateCopyTests {
           mkdir t out; echo B > t/b; echo C > t/c; touch -r t/b t/c; both "/t/b /t/c"
           ln -f t/c t/b; both "/t/b /t/c"
           ln t/b t/a; both /t/a; both ""
+          btrpc get -r /t/a /t/b out/t; same
           rm t/c out/t/c; btrpc mv /t/c /snapshot; ln out/t/a snapshot; ln t/a t/d; chmod 600 t/a
           both "/t/a /t/b /t/d"; both ""
           btrpc ls -l /snapshot | grep rw-r--r--; test $(stat -c %a snapshot) = 644

@@ -367,9 +367,12 @@ package struct DownloadCopy: Sendable {
         // The first copy may have failed, and the path may have another file.
         guard self.written.contains(first.local) else { return false }
         if self.unchanged?.keepLink(file.local, to: first.local) == true { return true }
-        guard first.needsCopy || !Self.exists(file),
-          try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written)
-        else { return false }
+        // A named file is overwritten in place, and keeps its other names.
+        if !UnchangedLocalFiles(written: self.written).keepLink(file.local, to: first.local) {
+          guard first.needsCopy || !Self.exists(file),
+            try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written)
+          else { return false }
+        }
         self.results.add(local: file.local, remote: file.remote.text, file.info)
         return true
       }
