@@ -59,6 +59,18 @@ struct BackupTargetTests {
     #expect(try await BackupStoreIdentity.read(at: place) != nil)
   }
 
+  @Test("a plan prunes no backup that another plan for the same cluster and target keeps")
+  func sharedRetention() throws {
+    var plans: [BackupPlan] = ["/kept", "/./kept", "/other"].map { BackupPlan(target: $0, since: 0) }
+    plans[0].keep = BackupRetention(last: 2, periods: [.day: 1])
+    plans[1].keep = BackupRetention(periods: [.day: 30])
+    plans[1].memory.generation = 1
+    try BackupPlans.change(self.profile) { $0 = plans }
+    let target: RememberedTarget = .init(.folder("/kept"), targetProfile: nil, profile: self.profile)
+    #expect(try target.retention(of: plans[0], generation: 2) == plans[0].keep)
+    #expect(try target.retention(of: plans[0], generation: 1) == BackupRetention(last: 2, periods: [.day: 30]))
+  }
+
   @Test("a schedule keeps everything that its command does not name")
   func schedule() throws {
     var plan = BackupPlan(target: "/kept", since: 1)

@@ -55,6 +55,11 @@ package struct BackupRetention: Codable, Hashable, Sendable {
 
   package var isEmpty: Bool { self.last == 0 && self.periods.values.allSatisfy { $0 == 0 } }
 
+  /// The rule that keeps each backup that either rule keeps.
+  package func union(_ other: BackupRetention) -> BackupRetention {
+    BackupRetention(last: max(self.last, other.last), periods: self.periods.merging(other.periods) { max($0, $1) })
+  }
+
   /// The indices of the backups to keep, given their times. Always includes the latest one.
   package func indicesToKeep(_ times: [Timestamp]) -> Set<Int> {
     // Of two backups with the same time, the one with the higher index is later.

@@ -168,7 +168,8 @@ struct BackupPlanRun: Sendable {
         self.report("made \(made.id): \(Format.size(made.newByteCount))B new")
         if let warning = StaleBackupReport.warning(made.id, made.summary) { self.report("warning: \(warning)") }
         for line in try await DamagedFilesReport.lines(made.summary, client) { self.report(line) }
-        let (removed, removal) = try await store.prune(self.plan.keep, of: owner, sparing: made.id, suspects: suspects)
+        let keep: BackupRetention = try self.target.retention(of: self.plan, generation: generation)
+        let (removed, removal) = try await store.prune(keep, of: owner, sparing: made.id, suspects: suspects)
         if !removed.isEmpty { self.report("removed \(removed.joined(separator: ", "))") }
         if !removal.obstacles.isEmpty { self.report(BackupText.damagedBackupWarning(removal.obstacles)) }
         backups = try await store.backups(of: domain, generation: generation)
@@ -212,7 +213,8 @@ struct BackupPlanRun: Sendable {
     } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
       // This also removes the pieces that the failed attempt has stored, but the next attempt needs that space again.
       // So retry only if a backup was removed.
-      let (removed, _) = try await store.prune(self.plan.keep, of: owner, suspects: self.target.suspects(in: store))
+      let keep: BackupRetention = try self.target.retention(of: self.plan, generation: owner.generation)
+      let (removed, _) = try await store.prune(keep, of: owner, suspects: self.target.suspects(in: store))
       guard !removed.isEmpty else { throw error }
       return try await self.target.add(cluster, to: store)
     }

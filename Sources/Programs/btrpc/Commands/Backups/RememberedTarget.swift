@@ -57,6 +57,16 @@ struct RememberedTarget: Sendable {
     return places.contains { place in self.places.contains { $0.utf8.elementsEqual(place.utf8) } }
   }
 
+  /// The rule by which a plan prunes a cluster's backups here. It includes the rules of other plans for that cluster:
+  /// after a drain, a site's plan backs up the parent cluster. A plan that has never run may be for any cluster.
+  func retention(of plan: BackupPlan, generation: UInt64) throws -> BackupRetention {
+    var retention: BackupRetention = plan.keep
+    for other in try BackupPlans.read(self.profile) where self.isTarget(of: other) {
+      if (other.memory.generation ?? generation) == generation { retention = retention.union(other.keep) }
+    }
+    return retention
+  }
+
   // MARK: Identity
 
   /// Opens the store for new backups of a domain, and remembers its identity.
