@@ -177,8 +177,18 @@ struct BackupPlanTests {
     let backups = try ["2031-01-01", "2026-12-21", "2026-12-22"].map { day in
       RetentionCandidate(id: day, cluster: cluster, madeAt: try Self.time("\(day)T10:00:00Z").nanoseconds, now: now)
     }
-    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["2026-12-21", "2031-01-01"])
-    #expect(BackupRetention(periods: [.day: 2]).backupsToRemove(from: backups) == ["2031-01-01"])
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["2026-12-21"])
+    #expect(BackupRetention(periods: [.day: 2]).backupsToRemove(from: backups).isEmpty)
+  }
+
+  @Test("A clock that is behind prunes no more backups than the right one")
+  func retentionWithClockBehind() throws {
+    let now: Timestamp = try Self.time("2020-01-01T00:00:00Z")
+    let cluster: BackedUpCluster = .init(domain: "d", generation: 1)
+    let backups: [RetentionCandidate] = try Self.daily(5).enumerated().map { index, time in
+      RetentionCandidate(id: "\(index)", cluster: cluster, madeAt: time.nanoseconds, now: now)
+    }
+    #expect(BackupRetention(periods: [.day: 4]).backupsToRemove(from: backups) == ["0"])
   }
 
   @Test("A backup from a clock that was ahead does not count as the latest")

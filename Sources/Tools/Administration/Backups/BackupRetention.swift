@@ -96,6 +96,8 @@ package struct RetentionCandidate: Sendable {
   package var id: String
   package var cluster: BackedUpCluster
   package var time: Timestamp
+  /// The backup's own time if that lies in the future. ``time`` is then the earliest possible one.
+  fileprivate var futureTime: Timestamp?
   package var coverage: BackupCoverage = BackupCoverage(term: 0, index: 0, mayBeStale: false)
   /// Whether the backup lacks data that no process had any more.
   package var lacksData: Bool = false
@@ -115,6 +117,8 @@ package struct RetentionCandidate: Sendable {
   package init(id: String, cluster: BackedUpCluster, madeAt nanoseconds: Int64, now: Timestamp) {
     self.init(
       id: id, cluster: cluster, time: Timestamp(nanoseconds: BackupStore.sortKey(of: nanoseconds, now: now)))
+    let made: Timestamp = Timestamp(nanoseconds: nanoseconds)
+    if self.time < made { self.futureTime = made }
   }
 }
 
@@ -141,6 +145,11 @@ extension BackupRetention {
     var kept: Set<String> = []
     for series in [backups, current, BackupCoverage.withoutOutdated(backups, coverage: \.coverage)] {
       kept.formUnion(self.indicesToKeep(series.map(\.time)).map { series[$0].id })
+    }
+    // This machine's clock may be the wrong one, so backups from the future form a series of their own.
+    let future: [RetentionCandidate] = backups.filter { $0.futureTime != nil }
+    for series in [future, future.filter { !$0.coverage.mayBeStale }] {
+      kept.formUnion(self.indicesToKeep(series.compactMap(\.futureTime)).map { series[$0].id })
     }
     // Processes of earlier releases do not mark their stale backups.
     if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }

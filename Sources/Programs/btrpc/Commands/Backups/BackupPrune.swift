@@ -16,7 +16,8 @@ struct BackupPrune: AsyncParsableCommand {
 
       A damaged or stale backup never takes the place of a better one. The last backup that lacks no data is kept, too.
 
-      The backup that is furthest in the cluster's log is always kept.
+      The backup that is furthest in the cluster's log is always kept. Backups that are dated in the future are \
+      counted separately, because this machine's clock may be wrong.
 
       EXAMPLES:
         btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4 --keep-monthly 12
