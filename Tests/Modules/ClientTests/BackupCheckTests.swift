@@ -77,7 +77,10 @@ struct BackupCheckTests {
     try await place.write(BackupFormat.beginning(), to: "exported.backup")
     #expect(try await store.checkAndQuarantine().backups == [id])
     #expect(try await store.remove([]).obstacles == [id])
+    for name in ["film.mkv.partial", "\(id).backup.partial"] { try await place.write([1], to: name) }
     #expect(try await store.remove([id]).pieceCount == 1)
+    #expect(try await place.readWhole("film.mkv.partial", limit: 16) == [1])
+    #expect(try await place.readWhole("\(id).backup.partial", limit: 16) == nil)
   }
 
   @Test("reports damage on a read-only target without moving it")

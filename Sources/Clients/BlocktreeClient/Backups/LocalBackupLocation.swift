@@ -159,6 +159,7 @@ package final class LocalBackupLocation: BackupLocation {
     let path = self.path(folder)
     _ = try await Self.unlessMissing {
       for name in try LocalFile.list(path) where name.hasSuffix(Self.partialSuffix) {
+        if folder.isEmpty, !ForeignFiles.isStoreLeftover(name) { continue }
         _ = LocalFile.withPath("\(path)/\(name)") { unlink($0) }
       }
     }
