@@ -67,6 +67,15 @@ struct BackupPlanTests {
     #expect(retention.backupsToRemove(from: backups, of: clusters[1], sparing: "2-0") == ["2-1"])
   }
 
+  @Test("A site's backup keeps the root's backups next to it, which have its keys")
+  func rootBackupsOfSite() throws {
+    let backups: [RetentionCandidate] = try Self.daily(6).enumerated().map { index, time in
+      let cluster: BackedUpCluster = .init(domain: "d", generation: index == 2 ? 2 : 1)
+      return RetentionCandidate(id: "\(index)", cluster: cluster, time: time)
+    }
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["0", "4"])
+  }
+
   // MARK: Schedule
 
   @Test("A backup is due once in each period, and once after several missed ones")

@@ -123,7 +123,7 @@ package struct RetentionCandidate: Sendable {
 }
 
 extension BackupRetention {
-  /// The ids of the backups to remove. Each cluster's backups are considered separately.
+  /// The ids of the backups to remove. Each cluster's backups are counted separately.
   ///
   /// - Parameters:
   ///   - cluster: considers only this cluster's backups; nil for all. Other clusters may have other rules.
@@ -131,12 +131,25 @@ extension BackupRetention {
   package func backupsToRemove(
     from backups: [RetentionCandidate], of cluster: BackedUpCluster? = nil, sparing newBackupID: String? = nil
   ) -> [String] {
-    Dictionary(grouping: backups) { $0.cluster }.flatMap { owner, backups -> [String] in
+    let groups: [BackedUpCluster: [RetentionCandidate]] = Dictionary(grouping: backups) { $0.cluster }
+    let expired: [String] = groups.flatMap { owner, backups -> [String] in
       if let cluster, owner != cluster { return [] }
       let sorted: [RetentionCandidate] = backups.sorted { $0.time < $1.time }
       let kept: Set<String> = self.idsToKeep(sorted).union(self.idsToKeep(sorted.filter { !$0.isDamaged }))
       return backups.map(\.id).filter { !kept.contains($0) && $0 != newBackupID }
-    }.sorted()
+    }
+    var removed: Set<String> = Set(expired)
+    // A site's backup needs names and keys from a root backup of its time. Keys may have changed before or after it.
+    for (root, own) in groups where root.generation == 1 {
+      let usable: [RetentionCandidate] = own.filter { !$0.isDamaged && !$0.coverage.mayBeStale }
+      let sorted: [RetentionCandidate] = usable.sorted { $0.time < $1.time }
+      for site in backups where site.cluster.domain == root.domain && site.cluster != root {
+        if removed.contains(site.id) { continue }
+        if let before = sorted.last(where: { $0.time <= site.time }) { removed.remove(before.id) }
+        if let after = sorted.first(where: { $0.time >= site.time }) { removed.remove(after.id) }
+      }
+    }
+    return removed.sorted()
   }
 
   /// Applies the rule to one cluster's backups, oldest first, so that no backup displaces a better one.

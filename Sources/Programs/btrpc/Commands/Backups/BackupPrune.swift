@@ -14,6 +14,8 @@ struct BackupPrune: AsyncParsableCommand {
       Keeps the last backup of each hour, day, week, month or year (in UTC), for as many of them as you say; those \
       without a backup do not count. Each cluster's backups are counted separately. The latest backup is always kept.
 
+      A site's backup also keeps the root cluster's backups just before and after it, which have its keys.
+
       A damaged or stale backup never takes the place of a better one. The last backup that lacks no data is kept, too.
 
       The backup that is furthest in the cluster's log is always kept. Backups that are dated in the future are \
