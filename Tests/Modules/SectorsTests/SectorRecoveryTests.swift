@@ -67,6 +67,17 @@ struct SectorRecoveryTests {
     }
   }
 
+  @Test("A restored root cluster skips the generations that it may have allocated after its backup")
+  func skipsGenerations() async throws {
+    let survivor: Survivor = try await Survivor()
+    let store: SectorStore = try survivor.open(appliesLog: true)
+    defer { withExtendedLifetime(survivor) { store.stopWithoutCheckpoint() } }
+    try await UnservedStore.skipLostNumbers(in: store, term: 6)
+    let bytes: [UInt8] = try store.fact("superblock.next-generation") ?? []
+    let next: UInt64 = bytes.reduce(0) { $0 << 8 | UInt64($1) }
+    #expect(next > 1_000)
+  }
+
   @Test("A member accepts only a recovery warrant that the root principal signed for it")
   func accepts() async throws {
     let survivor = try await Survivor()

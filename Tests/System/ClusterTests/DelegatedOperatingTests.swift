@@ -67,6 +67,8 @@ struct DelegatedOperatingTests {
         #expect(try await !client.exists("/site/d/too-late"))
         try await client.write([5], to: "/site/d/new")
         try await client.write([6], to: "/site/new")
+        // The parent may still have names for the numbers that were allocated after the backup.
+        #expect(try await client.stat("/site/new").id.inode > 1_000_000)
       }
       // Former members that come back follow the restored cluster.
       for member in site { try await cluster.start(member) }

@@ -306,6 +306,8 @@ package struct ClusterRestoration: Sendable {
       }
       try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)
+      try await UnservedStore.skipLostNumbers(in: store, term: term)
+      try await store.checkpoint()
       try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())
       try await store.close()
       return (warrant, principals)

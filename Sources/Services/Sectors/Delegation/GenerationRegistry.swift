@@ -91,7 +91,7 @@ package struct GenerationRegistry: Sendable {
     max(try store.storedNumber(self.nextGenerationFactKey) ?? 0, Generation.root.rawValue + 1)
   }
 
-  private static let nextGenerationFactKey = "superblock.next-generation"
+  static let nextGenerationFactKey = "superblock.next-generation"
 
   /// The key of the fact that stores the generation allocated for a claim.
   private static func generationClaimFactKey(_ claimDigest: Digest32) -> String { "generation-claim.\(claimDigest)" }

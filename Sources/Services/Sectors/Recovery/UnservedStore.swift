@@ -66,6 +66,27 @@ package enum UnservedStore {
     return true
   }
 
+  /// Skips numbers that a restored cluster may have allocated after its backup, and that are still in use elsewhere:
+  /// the root's generations in sites and their backups, and a site's inode numbers in its parent's directory. The
+  /// caller must make a checkpoint afterwards.
+  package static func skipLostNumbers(in store: SectorStore, term: UInt64) async throws(StoreError) {
+    let fact: Change.Fact
+    if store.configuration.generation == Generation.root.rawValue {
+      let next: UInt64 = try GenerationRegistry.nextGeneration(store)
+      fact = Change.Fact(
+        GenerationRegistry.nextGenerationFactKey, number: next &+ UInt64.random(in: self.generationGaps))
+    } else {
+      let next: UInt64 = try ClusterLog.inodeCounts(store).nextInode
+      fact = Change.Fact(ClusterLog.nextInodeFactKey, number: next &+ UInt64.random(in: self.inodeGaps))
+    }
+    try await self.write([fact], to: store, term: term)
+  }
+
+  /// Gaps are random, to keep two restores of one backup apart.
+  private static let generationGaps: Range<UInt64> = 1_000..<9_000
+  /// A new quota counts through all inode numbers, so a larger gap would delay it.
+  private static let inodeGaps: Range<UInt64> = 1_000_000..<2_000_000
+
   /// The most facts in one log entry.
   private static let factsPerEntry: Int = 64
 
