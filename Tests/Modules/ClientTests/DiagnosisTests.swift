@@ -594,6 +594,19 @@ struct DiagnosisTests {
     }
   }
 
+  @Test("A cluster that the schedule of the root cluster does not cover is mentioned")
+  func unscheduledCluster() {
+    var plan: BackupPlan = BackupPlan(target: "/mnt/disk", since: Self.now.seconds)
+    plan.memory.generation = 1
+    let plans: [BackupPlan] = [plan]
+    for generation: UInt64 in [1, 2] {
+      let members = Self.members { _, status in status.generation = generation }
+      let diagnosis: Diagnosis = Self.diagnosis(members) { $0.backups = plans }
+      let isMentioned: Bool = diagnosis.findings.contains { $0.problem.contains("do not include") }
+      #expect(isMentioned == (generation == 2))
+    }
+  }
+
   @Test("Backups that are late, damaged or never test-restored are listed")
   func backupFaults() throws {
     let late = Self.diagnosis(backup: 50, trial: 24)

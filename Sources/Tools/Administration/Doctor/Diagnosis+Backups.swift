@@ -9,10 +9,27 @@ extension Diagnosis {
   static func backups(_ facts: DomainFacts) -> [Finding] {
     guard let plans = facts.backups else { return [] }
     if plans.isEmpty { return self.noScheduledBackups(facts) }
-    return plans.flatMap { plan in
+    let problems: [Finding] = plans.flatMap { plan in
       [self.damage(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)].compactMap {
         $0
       }
+    }
+    return problems + self.unscheduledClusters(plans, facts)
+  }
+
+  /// The clusters that no plan covers, if the profile backs up the root cluster. `smallClusters` reports those with one
+  /// process. The cluster of a plan is unknown until its first run.
+  private static func unscheduledClusters(_ plans: [BackupPlan], _ facts: DomainFacts) -> [Finding] {
+    let generations: [UInt64] = plans.compactMap(\.memory.generation)
+    guard generations.count == plans.count, generations.contains(1) else { return [] }
+    return facts.clusters.compactMap { cluster -> Finding? in
+      guard cluster.hasLeader, cluster.voters.count > 1, !generations.contains(cluster.view.generation) else {
+        return nil
+      }
+      return Finding(
+        .info, [cluster.directory], "the backups of this profile do not include \(cluster.directory)",
+        "schedule some, unless they are made in another way",
+        "btrpc backup schedule\(self.pathOption(cluster.directory)) FOLDER")
     }
   }
 
