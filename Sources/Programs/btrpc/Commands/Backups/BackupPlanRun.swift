@@ -131,7 +131,11 @@ extension BackupStore {
     let trialResult = BackupTrialResult(
       domain: backup.summary.domain, generation: backup.summary.generation, id: id, time: Timestamp.now.seconds,
       problem: problem)
-    if !isReadOnly { try await trialResult.write(to: self) }
+    do {
+      if !isReadOnly { try await trialResult.write(to: self) }
+    } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
+      CommandOutput.printError("btrpc: warning: the target is too full to record the trial; make room on it")
+    }
     return (trialResult, damage)
   }
 }
