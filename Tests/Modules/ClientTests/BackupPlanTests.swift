@@ -141,10 +141,10 @@ struct BackupPlanTests {
       plan.path = path
       return plan
     }
-    #expect(plans.map { $0.hasBackups(of: 1, at: "/a") } == [false, false])
+    #expect(plans.map { $0.hasBackups(of: 1) } == [false, false])
     plans[0].memory.generation = 1
-    #expect(plans.map { $0.hasBackups(of: 1, at: "/a") } == [true, false])
-    #expect(!plans[0].hasBackups(of: 2, at: "/a") && !plans[0].hasBackups(of: 1, at: "/b"))
+    #expect(plans.map { $0.hasBackups(of: 1) } == [true, false])
+    #expect(!plans[0].hasBackups(of: 2))
   }
 
   @Test("A target folder or directory is stored as an absolute path, so that timers find it")

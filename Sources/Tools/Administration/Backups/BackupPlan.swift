@@ -64,11 +64,9 @@ package struct BackupPlan: Codable, Hashable, Sendable {
     self.directory == other.directory && self.target.utf8.elementsEqual(other.target.utf8)
   }
 
-  /// Whether the plan's backups are those of this generation at this target. False before the plan's first backup:
+  /// Whether the plan's backups are those of this generation. False before the plan's first backup:
   /// other clusters can have the same target.
-  package func hasBackups(of generation: UInt64, at target: String) -> Bool {
-    self.memory.generation == generation && self.target.utf8.elementsEqual(target.utf8)
-  }
+  package func hasBackups(of generation: UInt64) -> Bool { self.memory.generation == generation }
 
   /// Whether a task is due that must run once in each period. Several missed periods cause only one run. A last time in
   /// the future, caused by a wrong clock, is ignored.

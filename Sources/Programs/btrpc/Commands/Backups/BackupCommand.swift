@@ -271,9 +271,10 @@ struct BackupVerify: AsyncParsableCommand {
   private func recordTrialInPlans(_ trialResult: BackupTrialResult) {
     // A user who only maintains a disk may have no profile. Clusters of other domains can have the same generation.
     guard let profile = try? self.options.loadProfile(), profile.domain == trialResult.domain else { return }
-    let target = self.target.target.text
+    let target: RememberedTarget = self.target.remembered(self.options)
     try? BackupPlans.change(self.options.profileDirectory) { plans in
-      for index in plans.indices where plans[index].hasBackups(of: trialResult.generation, at: target) {
+      for index in plans.indices where target.isTarget(of: plans[index]) {
+        guard plans[index].hasBackups(of: trialResult.generation) else { continue }
         (plans[index].memory.lastTrial, plans[index].memory.trialProblem) = (trialResult.time, trialResult.problem)
       }
     }
