@@ -29,7 +29,8 @@ struct Restore: AsyncParsableCommand {
       in the directory, or named with --root-key. Without it, move the stores of all other processes away before you \
       start the node again.
 
-      To try a backup while the cluster is running, use --apart, on a machine that cannot reach the cluster.
+      To try a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
+      reach the cluster. --apart works only in a process's existing directory.
 
       The backup still has principals that were removed, or got new keys, after it was made. The node's directory \
       remembers them, and keeps them out. A new directory does not know them, so the command lists all principals of \
