@@ -95,6 +95,8 @@ extension NodeError: CustomStringConvertible {
     case .store(let path, .noSpace): "\(path) cannot be opened, as its disk is full; make room on it"
     case .store(let path, .io(.failed(_, let code))):
       "\(path) cannot be opened: \(String(cString: strerror(code)))"
+    case .store(let path, .damaged(let place)):
+      "\(path) cannot be opened: damaged(\(place)); keep it, and start the other members or use 'btnode restore'"
     case .store(let path, let error): "\(path) cannot be opened: \(error)"
     case .storeFailed(let why):
       "the store has failed, and the node stopped to avoid serving wrong data: \(why); check the disk, then start again"
