@@ -14,9 +14,10 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+import grpc
 from fsspec.utils import glob_translate
 
-from ._errors import Error
+from ._errors import Error, make_error
 from ._trees import Entry, Tree
 
 
@@ -35,6 +36,14 @@ def depth_limit(maxdepth: int | None) -> float:
     if maxdepth is not None and maxdepth < 1:
         raise ValueError("maxdepth must be at least 1")
     return maxdepth or math.inf
+
+
+def require_named_credentials(entries: Sequence[Entry], paths: Sequence[str]) -> None:
+    """Removing a credential cannot be undone. The root and each site contain one, so this protects them, too."""
+    for entry in entries:
+        if entry.type == "other" and not entry.is_link and entry.path not in paths:
+            message: str = f"nothing was removed, because {entry.path} is a credential; leave it out, or use btrpc"
+            raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "WRONG_TYPE")
 
 
 class Search:
@@ -153,9 +162,14 @@ class Search:
         return [found[path] for path in sorted(found)]
 
     def paths(self, paths: Sequence[str], recursive: bool, maxdepth: int | None, literal: bool = False) -> list[str]:
-        """Like `expand`, but passes plain names on unexamined unless `recursive` is set. Fails without any result."""
+        """Like `expand`, but passes plain names on unexamined unless `recursive` is set. Fails without any result.
+
+        Without `follows`, the paths are for a removal, and only its own name may select a credential.
+        """
         plain: set[str] = {path for path in paths if not recursive and (literal or not glob.has_magic(path))}
         entries: list[Entry] = self.expand([path for path in paths if path not in plain], recursive, maxdepth, literal)
         if paths and not plain and not entries:
             raise not_found(paths[0])
+        if not self._follows:
+            require_named_credentials(entries, paths)
         return sorted({path.rstrip("/") or "/" for path in plain} | {entry.path for entry in entries})
