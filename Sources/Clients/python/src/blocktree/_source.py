@@ -33,6 +33,17 @@ def as_bytes(part: Any) -> memoryview:
     return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
 
 
+def is_buffer(source: Any) -> bool:
+    """Whether a source is one block of memory. The items of an array can have other bytes than the array."""
+    if hasattr(source, "read"):
+        return False
+    try:
+        # An array of objects holds only their addresses.
+        return memoryview(source).format != "O"
+    except (TypeError, ValueError):
+        return False
+
+
 def cut(parts: Iterable[bytes], size: int) -> Iterator[bytes]:
     """Divides bytes into pieces of equal size, except for the last one."""
     buffer = bytearray()
@@ -83,7 +94,7 @@ def change_stamp(source: Any) -> tuple[int, int, int] | None:
 def remaining_length(source: Any) -> int | None:
     """The number of bytes that a source will yield; None if only reading it can tell."""
     parts = source if isinstance(source, (list, tuple)) else [source]
-    if all(isinstance(part, (bytes, bytearray, memoryview)) for part in parts):
+    if all(map(is_buffer, parts)):
         return sum(memoryview(part).nbytes for part in parts)
     if isinstance(source, io.BytesIO):
         return max(len(source.getvalue()) - source.tell(), 0)
@@ -100,8 +111,7 @@ class SourceReader:
     """Reads a source in pieces. Each pass yields the same bytes, or fails."""
 
     def __init__(self, source: Source, piece_size: int, can_change: bool = True) -> None:
-        is_buffer = isinstance(source, (str, bytes, bytearray, memoryview))
-        self._source: Any = [as_bytes(source)] if is_buffer else source
+        self._source: Any = [as_bytes(source)] if isinstance(source, str) or is_buffer(source) else source
         self.piece_size: int = piece_size
         self._is_file: bool = hasattr(source, "read")
         self._start: int | None = self._position() if self._is_file else None

@@ -2,6 +2,7 @@
 """Sources of uploads give all of their bytes, or an error."""
 
 import array
+import ctypes
 import http.client
 import io
 import random
@@ -23,6 +24,11 @@ def test_any_parts_give_equal_pieces():
         parts = [kind(choices.randbytes(2 * choices.randrange(9))) for kind in kinds]
         whole = b"".join(parts)
         assert list(SourceReader(parts, 5).pieces()) == [whole[start : start + 5] for start in range(0, len(whole), 5)]
+
+
+@pytest.mark.parametrize("source", [array.array("H", [1, 2, 3]), (ctypes.c_int16.__ctype_be__ * 3)(1, 2, 3)])
+def test_an_array_gives_its_memory(source: array.array | ctypes.Array) -> None:
+    assert read(source) == bytes(source)
 
 
 def test_read_is_enough_for_a_file():
