@@ -64,3 +64,10 @@ class BlocktreeTransaction(Transaction):
         else:
             kind = None
         super().__exit__(kind, exception, traceback)
+
+    def complete(self, commit: bool = True) -> None:
+        """Stores no file, and raises ValueError, if the content of one is missing."""
+        missing: list[str] = [file.path for file in self.files if commit and file._lacks_content]
+        super().complete(commit and not missing)
+        if missing:
+            raise ValueError(f"the transaction was not stored, because {missing[0]} was discarded or is still open")

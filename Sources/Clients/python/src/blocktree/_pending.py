@@ -123,6 +123,13 @@ class PendingFile(io.BufferedIOBase):
         """Discards an abandoned file. The wrappers of `io` call this when they are collected, before `close`."""
         self._abandon("it was never closed")
 
+    @property
+    def _lacks_content(self) -> bool:
+        """Whether the content was lost, or has not arrived. A compressed file arrives only when it is closed."""
+        if not self._is_pending:
+            return self.info is None
+        return self._failure is not None or not (self.closed or os.fstat(self._content.fileno()).st_size)
+
     def _abandon(self, reason: str) -> None:
         if self._is_pending:
             self.discard()

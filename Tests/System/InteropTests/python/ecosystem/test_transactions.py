@@ -1,0 +1,20 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A transaction stores nothing if one of its files has failed."""
+
+import contextlib
+
+import pytest
+from blocktree.fsspec import BlocktreeFileSystem
+
+
+@pytest.mark.parametrize("compression", [None, "gzip"])
+def test_a_failed_writer_fails_its_transaction(bt: BlocktreeFileSystem, path: str, compression: str | None) -> None:
+    with pytest.raises(ValueError, match="transaction was not stored"), bt.transaction:
+        bt.pipe(f"{path}.first", b"new")
+        with contextlib.suppress(KeyError), bt.open(path, "w", compression=compression) as file:
+            file.write("half")
+            raise KeyError
+    assert (bt.cat(path), bt.exists(f"{path}.first")) == (b"former", False)
+    with bt.transaction:
+        bt.write_text(path, "", compression=compression)
+    assert bt.read_text(path, compression=compression) == ""
