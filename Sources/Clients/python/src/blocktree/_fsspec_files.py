@@ -46,6 +46,15 @@ class BlocktreeFile(AbstractBufferedFile):
             line += self.read(part.find(char[-1:]) + 1 or len(part))
         return bytes(line)
 
+    def readline(self, size: int | None = -1) -> Any:
+        """Takes a limit like other files. The inherited method does not."""
+        if size is None or size < 0:
+            return self.readuntil()
+        line: bytearray = bytearray()
+        while len(line) < size and not line.endswith(b"\n") and (byte := self.read(1)):
+            line += byte
+        return bytes(line)
+
     def close(self) -> None:
         self._file.close()
         super().close()

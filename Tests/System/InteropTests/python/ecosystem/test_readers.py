@@ -66,3 +66,9 @@ def test_a_handle_is_renewed_and_closed(domain, path, monkeypatch):
     assert calls.get(timeout=300) == "KeepFiles"
     del file
     assert "CloseFiles" in (calls.get(timeout=300) for _ in range(10))
+
+
+def test_readline_takes_a_limit(bt, path: str) -> None:
+    bt.pipe(path, b"abc\nd\ne")
+    with bt.open(path) as file:
+        assert [file.readline(size) for size in (0, 2, 9, -1, 9, 9)] == [b"", b"ab", b"c\n", b"d\n", b"e", b""]
