@@ -93,6 +93,25 @@ struct DistanceTests {
     }
   }
 
+  @Test("Of the members with one address, the one that answers there is the nearest", arguments: [false, true])
+  func sharedAddress(_ isUsualShared: Bool) async throws {
+    try await MockCluster.run { cluster in
+      try await cluster.withClient { client in
+        let (all, pool) = (client.profile.startingPoints, client.core.shared.pool)
+        let near: NetworkAddress = all[2].address
+        _ = try await pool.connection(to: near)
+        let probe: DistanceProbe = DistanceProbe(timeout: .seconds(3_600)) { address in
+          if address != near { try? await Task.sleep(for: .seconds(3_600)) }
+          return true
+        }
+        var known: [Profile.StartingPoint] = all.map { Profile.StartingPoint(path: $0.path, address: near) }
+        if !isUsualShared { known[0] = all[0] }
+        let chosen: NodeConnection? = await NearestMember(pool: pool, probe: probe).connection(among: known, now: .now)
+        #expect(chosen?.peer.path == all[2].path)
+      }
+    }
+  }
+
   @Test("A read leaves a member that lags, whether it is the usual or the nearest one", arguments: [0, 1])
   func lag(_ lagging: Int) async throws {
     try await MockCluster.run { cluster in

@@ -64,9 +64,15 @@ final class NearestMember: Sendable {
     // Connect meanwhile, so that the comparison costs no time if it finds nothing.
     async let _ = self.pool.connection(to: usual.address, expecting: usual.path)
     guard let near = try await self.probe.nearest(of: others, insteadOf: usual) else { return nil }
-    return try await withTimeout(Self.dialTimeout) {
-      (near, try await self.pool.connection(to: near.address, expecting: near.path))
+    // Members in different homes can have the same private address. Only the handshake tells which one is here.
+    let isShared: Bool = ([usual] + others).contains { $0.address == near.address && $0.path != near.path }
+    let connection: NodeConnection = try await withTimeout(Self.dialTimeout) {
+      try await self.pool.connection(to: near.address, expecting: isShared ? nil : near.path)
     }
+    let reached: Endpoint = Endpoint(path: connection.peer.path, address: near.address)
+    // The probe has not measured the way through a relay.
+    guard connection.kind == .dialled, others.contains(reached) else { return nil }
+    return (reached, connection)
   }
 
   /// Stops choosing a process for a while.

@@ -19,10 +19,16 @@ struct DistanceProbe: Sendable {
   let accepts: @Sendable (NetworkAddress) async -> Bool
 
   /// The nearest of `others`, if it answers at least twice as quickly as `usual`.
+  ///
+  /// If another process has the address of `usual`, too, an answer there does not count for `usual`.
   func nearest(of others: [Endpoint], insteadOf usual: Endpoint) async throws -> Endpoint? {
     try await withThrowingTaskGroup(of: Endpoint?.self) { group in
       defer { group.cancelAll() }
-      group.addTask { await self.accepts(usual.address) ? usual : nil }
+      let isShared: Bool = usual.path != nil && others.contains { $0.address == usual.address && $0.path != usual.path }
+      group.addTask {
+        if isShared { return nil }
+        return await self.accepts(usual.address) ? usual : nil
+      }
       for other in others.prefix(Self.addressCountMax) {
         group.addTask {
           try await Task.sleep(for: Self.tolerance)
