@@ -528,6 +528,23 @@ struct FailoverTests {
     }
   }
 
+  @Test("A download continues in a later version with the same content")
+  func changedAttributes() async throws {
+    try await MockCluster.run { cluster in
+      cluster.state.withLock { state in
+        state.winner = 0
+        state.files["/file"] = .init(inode: 9, bytes: Self.content, contentToken: "a1")
+        state.disaster = .init(kind: .deposition, byteCount: 5 << 20)
+        state.disasterChanges = ("/file", Self.content)
+      }
+      try await cluster.withClient { client in
+        let isComplete: Bool = try await client.readAll("/file").bytes == Self.content
+        #expect(isComplete)
+      }
+      #expect(cluster.state.withLock { $0.files["/file"]?.version } == 2)
+    }
+  }
+
   @Test("A download never mixes two versions of a file")
   func changed() async throws {
     try await MockCluster.run { cluster in

@@ -25,6 +25,8 @@ final class MockCluster: Sendable {
     var bytes: [UInt8]
     /// Attributes that were set explicitly.
     var attributes = Blocktree_V1_WrittenAttributes()
+    /// Empty as from an earlier release.
+    var contentToken: String = ""
 
     mutating func set(_ attributes: Blocktree_V1_WrittenAttributes) {
       if attributes.hasMode { self.attributes.mode = attributes.mode }
@@ -444,6 +446,7 @@ final class MockCluster: Sendable {
       $0.type = isDirectory ? .directory : .file
       $0.size = UInt64(file.bytes.count)
       $0.version = file.version
+      $0.contentToken = file.contentToken
       $0.linkCount = 1
       $0.mode = file.attributes.hasMode ? file.attributes.mode : 0o644
       if file.attributes.hasAccessed { $0.accessed = file.attributes.accessed }

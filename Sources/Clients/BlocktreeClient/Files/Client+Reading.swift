@@ -35,7 +35,7 @@ public struct FileReader: AsyncSequence, AsyncIteratorProtocol {
 /// The parts of a file as they arrive, without copying them.
 ///
 /// If the connection breaks, the rest is fetched in ranges from any process that serves the file, as long as the file
-/// still has the same version.
+/// still has the same content.
 struct FileReadStream {
   let info: Blocktree_V1_FileInfo
   private let client: Client
@@ -143,17 +143,27 @@ struct FileReadStream {
     try await connection.filesystem.read(request, options: options) { response in
       var (pieces, byteCount): ([Data], UInt64) = ([], 0)
       for try await message in response.messages {
-        if message.hasInfo, try !FileInfo(message.info).isSameVersion(as: FileInfo(info)) {
+        if message.hasInfo, try !FileInfo(message.info).hasSameBytes(as: FileInfo(info)) {
           throw BlocktreeError.changedDuringRead(request.path)
         }
         byteCount += UInt64(message.data.count)
         guard byteCount <= request.length else { throw BlocktreeError.malformedAnswer("data") }
         if !message.data.isEmpty { pieces.append(message.data) }
       }
-      // The version is the same, so the range cannot be shorter.
+      // The content is the same, so the range cannot be shorter.
       guard byteCount == request.length else { throw BlocktreeError.malformedAnswer("data") }
       return pieces
     }
+  }
+}
+
+extension FileInfo {
+  /// Whether both describe one content of one file. Attributes and new keys raise the version, but keep the token.
+  fileprivate func hasSameBytes(as other: FileInfo) -> Bool {
+    guard let token = self.contentToken, let otherToken = other.contentToken else {
+      return self.isSameVersion(as: other)
+    }
+    return self.id == other.id && token == otherToken
   }
 }
 
@@ -168,7 +178,7 @@ extension Client {
   /// }
   /// ```
   ///
-  /// If the connection fails, reading continues over another one, as long as the file still has the same version. If
+  /// If the connection fails, reading continues over another one, as long as the file still has the same content. If
   /// the file has changed, this throws an error with the reason ``BlocktreeError/Reason/conflict``, because only the
   /// caller knows what to do with the data read so far.
   ///
