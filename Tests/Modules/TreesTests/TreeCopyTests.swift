@@ -43,6 +43,25 @@ struct TreeCopyTests {
     }
   }
 
+  @Test("A cancelled replacement leaves no temporary file")
+  func cancelled() async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { client in
+        try await client.makeDirectory("/d")
+        try await client.write([1], to: "/d/f")
+        let replacement: Task<Void, Never> = Task {
+          _ = try? await client.makeAndRename(RemotePath(text: "/d/f")) { beside in
+            try await client.write([2], to: beside.text)
+            withUnsafeCurrentTask { (task: UnsafeCurrentTask?) -> Void in task?.cancel() }
+            throw CancellationError()
+          }
+        }
+        await replacement.value
+        #expect(try await client.listPage("/d").entries.map(\.name) == ["f"])
+      }
+    }
+  }
+
   @Test("A copy opens nothing, and continues after an unreadable file")
   func rights() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -23,11 +23,28 @@ extension FileOperations {
       _ = try await make(beside)
       let info = try await self.rename(beside.text, to: path.text, replaces: replaces, inheriting: inheritance)
       // If both names belong to the same file, the rename does nothing, so remove the temporary name.
-      if info.linkCount > 1 { try? await self.remove(beside.text) }
+      if info.linkCount > 1 { await self.removeTemporary(beside.text) }
       return info
     } catch {
-      try? await self.remove(beside.text)
+      await self.removeTemporary(beside.text)
       throw error
+    }
+  }
+
+  /// An outage cancels a copy, too, so its cleanup must end soon.
+  private static var cleanupTimeAfterCancellation: Duration { .seconds(3) }
+
+  /// Tries to remove a file, even if this task is cancelled.
+  private func removeTemporary(_ path: String) async {
+    let limit: Duration = Self.cleanupTimeAfterCancellation
+    let removal: Task<Void, Never> = Task { _ = try? await self.remove(path) }
+    await withTaskCancellationHandler {
+      await removal.value
+    } onCancel: {
+      _ = Task<Void, Never> {
+        try? await Task.sleep(for: limit)
+        removal.cancel()
+      }
     }
   }
 }
