@@ -94,7 +94,15 @@ final class TreeRestore: Sendable {
       (step.source, step.moves) = (step.target, false)
     }
     if step.source == step.target, !step.moves { return step }
-    if self.isResumed, try await self.operations.statIfPresent(step.target)?.type == .directory { return step }
+    if self.isResumed, let present = try await self.operations.statIfPresent(step.target), present.type == .directory {
+      // Without its share, the directory would open the files to the people of the share around it.
+      if let share = try await self.operations.statIfPresent(step.source)?.share, !share.isAutomatic,
+        present.share?.manager != share.manager
+      {
+        throw TrashError.nameTaken(step.target)
+      }
+      return step
+    }
     try await self.mover.copyDirectory(step.source, to: step.target)
     return step
   }

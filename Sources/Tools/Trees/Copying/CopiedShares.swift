@@ -61,7 +61,11 @@ struct CopiedShares: Sendable {
   /// automatic share is not needed there: outside shares, all copies become the caller's private files.
   func entering(_ original: FileInfo, copiedTo path: RemotePath, note: (String) -> Void) async throws -> CopiedShares {
     guard self.isMove, let share = original.share, !share.isAutomatic else { return self }
-    try await self.client.share(path.text, with: [])
+    do { try await self.client.share(path.text, with: []) } catch {
+      // People would take the empty directory for the shared folder. The first error is the one to report.
+      try? await self.client.remove(path.text, .directory)
+      throw error
+    }
     for member in share.members {
       do {
         try await self.client.share(path.text, with: [member.person], readOnly: !member.mayWrite)

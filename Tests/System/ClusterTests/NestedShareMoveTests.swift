@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import TestSupport
+import Testing
+
+@Suite("Moving shared folders by a copy", .timeLimit(.minutes(15)))
+struct NestedShareMoveTests {
+  private static let people: String = """
+    btrpc cluster raise-format
+    for name in ann bob; do btrpc user add /$name --create-profile $name; done
+    btrpc mkdir /site
+    """
+
+  private static let moves: String = """
+    ann() { btrpc --profile ann "$@"; }
+    bob() { btrpc --profile bob "$@"; }
+    refused() { if "$@"; then echo "not refused: $*" >&2; exit 1; fi; }
+    btrpc mkdir -m 0777 /open /site/open /site/team; btrpc share add /site/team /ann /bob
+
+    # A repeated restore does not fill a folder that lacks its share.
+    ann mkdir -p /open/own/pay; ann share add /open/own/pay /ann; echo one | ann put - /open/own/pay/file
+    ann rm -r /open/own
+    refused ann trash restore /open/own --to /site/team/restored
+    bob mkdir /site/team/restored/pay
+    refused ann trash restore /open/own --to /site/team/restored
+    refused bob cat /site/team/restored/pay/file
+    """
+
+  @Test("A share keeps its people, or its files stay where they are")
+  func keepsPeople() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let scratch = try Scratch()
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      try await shell.succeed(Self.people)
+      try await cluster.add(1, to: "/site")
+      try await shell.succeed(Self.moves)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+}
