@@ -25,6 +25,14 @@ struct NestedShareMoveTests {
     bob mkdir /site/team/restored/pay
     refused ann trash restore /open/own --to /site/team/restored
     refused bob cat /site/team/restored/pay/file
+
+    # The owner and the key of a replaced directory give no access.
+    bob mkdir /site/open/owned; btrpc mkdir /site/open/keyed; btrpc grant /site/open/keyed /bob --key
+    for name in owned keyed; do
+      btrpc mkdir /$name; btrpc share add /$name /ann; echo one | ann put - /$name/file
+      btrpc mv /$name /site/open
+      ann cat /site/open/$name/file; refused bob cat /site/open/$name/file
+    done
     """
 
   @Test("A share keeps its people, or its files stay where they are")

@@ -196,6 +196,11 @@ package struct CrossClusterMove: Sendable {
       guard try await self.client.listPage(path.text, count: 1).entries.isEmpty else {
         throw BlocktreeError(code: .failedPrecondition, reason: .notEmpty, message: "The directory is not empty.")
       }
+      guard present.readcaps.isEmpty, present.owner.utf8.elementsEqual((self.client.profile.person ?? "").utf8) else {
+        // Its owner and the holders of its key would get the copy.
+        try await self.client.remove(path.text, .directory)
+        return try await self.client.makeDirectory(path.text, mode: 0o700)
+      }
       return try await self.client.setAttributes(
         path.text, AttributeChanges(mode: 0o700, access: []), followsLink: false)
     }
