@@ -33,6 +33,13 @@ struct NestedShareMoveTests {
       btrpc mv /$name /site/open
       ann cat /site/open/$name/file; refused bob cat /site/open/$name/file
     done
+
+    # A refused move copies nothing.
+    btrpc mkdir -p /team/plan/pay; btrpc share add /team /ann /bob; btrpc share add /team/plan/pay /ann
+    ann mkdir -p /open/plan/pay; ann share add /open/plan/pay /ann
+    refused ann mv /team/plan /site/team; refused bob mv /team/plan /site/team; refused ann mv /open/plan /site/team
+    refused btrpc stat /site/team/plan
+    btrpc mv /team/plan /site/team
     """
 
   @Test("A share keeps its people, or its files stay where they are")

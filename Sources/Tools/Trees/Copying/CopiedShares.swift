@@ -57,6 +57,35 @@ struct CopiedShares: Sendable {
       "\(path): this move needs a copy, which would lose the folder's share; ask its manager, \(manager), to move it")
   }
 
+  /// Requires that the caller can list all directories of a tree, and make their shares again at the destination.
+  func requireMovable(_ source: RemotePath, to destination: RemotePath) async throws {
+    _ = try await TreeWalk.run(from: source, directoryCountMax: .max) { (path: RemotePath) -> (Void, [RemotePath]) in
+      let below: [RemotePath] = try await withErrorPath(path.text) {
+        let info: FileInfo = try await self.client.stat(path.text, followsLink: false)
+        try self.requireManager(of: info, at: path)
+        if info.share?.isAutomatic == false { try await self.requireMayShare(path, at: destination) }
+        var directories: [RemotePath] = []
+        for try await entry in self.client.list(path.text) where entry.type == .directory {
+          directories.append(path.appending(entry.name))
+        }
+        return directories
+      }
+      return ((), below)
+    }
+  }
+
+  /// Throws if the destination is known to lie in a share in which the caller cannot share folders. Otherwise the
+  /// process decides later.
+  private func requireMayShare(_ folder: RemotePath, at destination: RemotePath) async throws {
+    guard self.isInShare, let caller = self.client.profile.person,
+      let manager = await self.client.ancestors(of: destination).compactMap(\.share).last?.manager, manager != caller,
+      let root = try? await self.client.stat("/"), root.owner != caller
+    else { return }
+    throw CommandFailure(
+      "\(folder): this move needs a copy, and only \(manager) can share a folder at \(destination); "
+        + "choose another destination")
+  }
+
   /// Gives the empty copy of a directory the share of the original, and returns the value for its entries. An
   /// automatic share is not needed there: outside shares, all copies become the caller's private files.
   func entering(_ original: FileInfo, copiedTo path: RemotePath, note: (String) -> Void) async throws -> CopiedShares {

@@ -119,6 +119,8 @@ package struct CrossClusterMove: Sendable {
       throw Self.moveIntoItselfError(source)
     }
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
+    // A refusal half-way would leave a partial copy, which blocks the next attempt.
+    if original.type == .directory, self.copiesEntries { try await shares.requireMovable(source, to: destination) }
     var copied: [CopiedOriginal] = []
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.copier.existingFile(destination) {
