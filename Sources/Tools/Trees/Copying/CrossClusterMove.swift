@@ -59,6 +59,7 @@ package struct CrossClusterMove: Sendable {
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
     let (info, copied) = try await self.copy(source, to: destination)
     let settings: MovedSettings = try await self.moveSettings(of: copied)
+    try await self.requireSameShares(copied, at: destination)
     settings.report(source, to: self.note)
     try await self.removeOriginals(copied)
     await settings.removeFormerLimits()
@@ -206,6 +207,25 @@ package struct CrossClusterMove: Sendable {
       return try await self.client.setAttributes(
         path.text, AttributeChanges(mode: 0o700, access: []), followsLink: false)
     }
+  }
+
+  /// Throws if a share has changed since it was copied. Its copy then loses all members, as some may have been removed.
+  private func requireSameShares(_ copied: [CopiedOriginal], at destination: RemotePath) async throws {
+    var changed: RemotePath?
+    for original in copied where original.info.type == .directory {
+      let present: FileInfo = try await withErrorPath(original.path.text) {
+        try await self.client.stat(original.path.text, followsLink: false)
+      }
+      if present.share == original.info.share { continue }
+      changed = original.path
+      let copy: FileInfo = try await self.client.stat(original.copyPath.text, followsLink: false)
+      if let members = copy.share?.members, !members.isEmpty {
+        try await self.client.unshare(original.copyPath.text, from: members.map(\.person))
+      }
+    }
+    guard let changed else { return }
+    throw CommandFailure(
+      "\(changed): its share changed during the move, so all originals are kept; remove \(destination), and try again")
   }
 
   /// Removes the originals. Stops with an error at a file that was changed after its copy. That file and all later
