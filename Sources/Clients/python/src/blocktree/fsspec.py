@@ -22,6 +22,7 @@ from fsspec.implementations.local import make_path_posix, trailing_sep
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import stringify_path
 
+from ._copied_access import copy_mode, require_no_more_members
 from ._domain import Domain, connect, warn_stale
 from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
@@ -383,19 +384,31 @@ class BlocktreeFileSystem(AbstractFileSystem):
         callback.relative_update(size)
 
     def cp_file(self, path1: str, path2: str, **_: Any) -> None:
+        source, target = self._path(path1), self._path(path2)
         if self.isdir(path1):
-            self.makedirs(path2, exist_ok=True)
+            original: fs.FileInfo = self.domain.stat(source)
+            require_no_more_members(self.domain, source, original, target)
+            if not self.isdir(path2):
+                self.makedirs(self._parent(target), exist_ok=True)
+                self.domain.make_directory(target, parents=True, mode=copy_mode(self.domain, original, target))
             return
-        with self.domain._download(self._path(path1)) as file:
-            if self.exists(path2) and self.domain.stat(self._path(path2)).file_id == file.info.file_id:
+        with self.domain._download(source) as file:
+            if self.exists(path2) and self.domain.stat(target).file_id == file.info.file_id:
                 raise shutil.SameFileError(f"{path1} and {path2} are the same file")
-            self._write(path2, file, "overwrite")
+            self._write(path2, file, "overwrite", copy_mode(self.domain, file.info, target))
 
-    def _write(self, url: str, source: Source, mode: str) -> None:
+    def _write(self, url: str, source: Source, mode: str, permissions: int | None = None) -> None:
+        """`permissions` are the mode bits of a new file."""
         path = self._path(url)
+
+        def store(content: Source) -> fs.FileInfo:
+            create: bool = mode == "create"
+            return self.domain.write(path, content, create=create, mode=permissions, permanent=self._permanent)
+
         if self._intrans:
             with completely(self.open(path, "xb" if mode == "create" else "wb")) as file:
+                file._store = store
                 file.writelines(SourceReader(source, PIECE).pieces())
         else:
             self.makedirs(self._parent(path), exist_ok=True)
-            self.domain.write(path, source, create=mode == "create", permanent=self._permanent)
+            store(source)

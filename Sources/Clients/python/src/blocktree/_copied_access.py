@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Keeps new copies from people who cannot read their originals."""
+
+from __future__ import annotations
+
+import grpc
+
+from ._domain import Domain
+from ._errors import make_error
+from ._paths import parent
+from .v1 import filesystem_pb2 as fs
+from .v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
+
+
+def copy_mode(domain: Domain, original: fs.FileInfo, target: str) -> int | None:
+    """The mode of a new copy; None for the default. Modes have no effect in a share."""
+    is_directory: bool = original.type == FILE_TYPE_DIRECTORY
+    if original.HasField("share_permission"):
+        is_open: bool = nearest(domain, target).info.HasField("share_permission")
+    else:
+        needed: int = 0o5 if is_directory else 0o4
+        permissions: list[int] = [original.mode, original.mode >> 3, *(entry.permission for entry in original.access)]
+        is_open = all(permission & needed == needed for permission in permissions)
+    private: int = 0o700 if is_directory else 0o600
+    return None if is_open else private
+
+
+def require_no_more_members(domain: Domain, source: str, original: fs.FileInfo, target: str) -> None:
+    """Raises SHARE_REFUSED if the copy of a shared folder would lie in a share with further people."""
+    if not original.HasField("share") or original.share.is_automatic:
+        return
+    found: fs.StatResponse = nearest(domain, target, with_access=True)
+    around: Share = found.info.share if found.info.HasField("share") else found.access.audience.share
+    if around.manager and people(around) - people(original.share) - {domain.profile.path}:
+        message: str = f"{source} is a shared folder, and other people could read its copy; copy the files themselves"
+        raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "SHARE_REFUSED")
+
+
+def people(share: Share) -> set[str]:
+    return {share.manager, *(member.person for member in share.members)}
+
+
+def nearest(domain: Domain, path: str, with_access: bool = False) -> fs.StatResponse:
+    """Describes a path, or the closest directory above it that exists."""
+    while True:
+        try:
+            found: fs.StatResponse = domain._files.Stat(fs.StatRequest(path=path, follow=True, with_access=with_access))
+        except FileNotFoundError:
+            if path == "/":
+                raise
+            path = parent(path)
+        else:
+            return found

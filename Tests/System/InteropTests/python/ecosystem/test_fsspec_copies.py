@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A copy of fsspec is closed to people who cannot read its original."""
+
+import contextlib
+from unittest import mock
+
+import blocktree
+import pytest
+from blocktree._copied_access import copy_mode, require_no_more_members
+from blocktree.v1 import filesystem_pb2 as fs
+from blocktree.v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
+from fsspec import AbstractFileSystem
+
+
+@pytest.mark.parametrize("deferred", [False, True])
+def test_private_files_stay_private(
+    bt: AbstractFileSystem, domain: blocktree.Domain, folder: str, deferred: bool
+) -> None:
+    if domain.stat(folder).HasField("share_permission"):
+        pytest.skip("modes have no effect in a share")
+    domain.make_directory(f"{folder}/a", mode=0o750)
+    domain.write(f"{folder}/a/closed", b"1", mode=0o640)
+    domain.write(f"{folder}/a/open", b"2")
+    with bt.transaction if deferred else contextlib.nullcontext():
+        bt.copy(f"{folder}/a", f"{folder}/b", recursive=True)
+    assert [domain.stat(f"{folder}/{name}").mode for name in ("b", "b/closed", "b/open")] == [0o700, 0o600, 0o644]
+
+
+def test_a_share_gets_no_further_readers() -> None:
+    domain: mock.Mock = mock.Mock()
+    target: fs.StatResponse = fs.StatResponse()
+    domain._files.Stat.return_value = target
+    original: fs.FileInfo = fs.FileInfo(
+        type=FILE_TYPE_DIRECTORY, mode=0o755, share=Share(manager="/ann"), share_permission=7
+    )
+    assert copy_mode(domain, original, "/copy") == 0o700
+    target.access.audience.share.manager = "/ann"
+    require_no_more_members(domain, "/pay", original, "/copy")
+    target.access.audience.share.members.add(person="/bob")
+    with pytest.raises(blocktree.Error, match="other people could read"):
+        require_no_more_members(domain, "/pay", original, "/copy")
