@@ -75,7 +75,8 @@ final class ConsentScan: Sendable {
   ) async throws(FilesystemError) -> CrossingEffect {
     guard let caller = edit.caller.path else { throw .permissionDenied }
     let mover = Mover(path: caller, ownsRoot: try await edit.filesystem.ownsRootDirectory(edit.caller))
-    var start = Visit(directory: top, access: access, label: name?.description, crossing: crossing)
+    let label: String? = name.map { (TrashName($0)?.original ?? $0).description }
+    var start = Visit(directory: top, access: access, label: label, crossing: crossing)
     var effect = CrossingEffect()
     if !endsShare, let share = try await edit.attributes(of: top.fileID).share {
       guard try Self.enter(share, &start, mover, &effect) else { return effect }
