@@ -67,6 +67,15 @@ struct BackupPlanTests {
     #expect(retention.backupsToRemove(from: backups, of: clusters[1], sparing: "2-0") == ["2-1"])
   }
 
+  @Test("A site's backup keeps the root's backups next to it, which have its keys")
+  func rootBackupsOfSite() throws {
+    let backups: [RetentionCandidate] = try Self.daily(6).enumerated().map { index, time in
+      let cluster: BackedUpCluster = .init(domain: "d", generation: index == 2 ? 2 : 1)
+      return RetentionCandidate(id: "\(index)", cluster: cluster, time: time)
+    }
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["0", "4"])
+  }
+
   // MARK: Schedule
 
   @Test("A backup is due once in each period, and once after several missed ones")
@@ -132,10 +141,10 @@ struct BackupPlanTests {
       plan.path = path
       return plan
     }
-    #expect(plans.map { $0.hasBackups(of: 1, at: "/a") } == [false, false])
+    #expect(plans.map { $0.hasBackups(of: 1) } == [false, false])
     plans[0].memory.generation = 1
-    #expect(plans.map { $0.hasBackups(of: 1, at: "/a") } == [true, false])
-    #expect(!plans[0].hasBackups(of: 2, at: "/a") && !plans[0].hasBackups(of: 1, at: "/b"))
+    #expect(plans.map { $0.hasBackups(of: 1) } == [true, false])
+    #expect(!plans[0].hasBackups(of: 2))
   }
 
   @Test("A target folder or directory is stored as an absolute path, so that timers find it")
@@ -177,8 +186,18 @@ struct BackupPlanTests {
     let backups = try ["2031-01-01", "2026-12-21", "2026-12-22"].map { day in
       RetentionCandidate(id: day, cluster: cluster, madeAt: try Self.time("\(day)T10:00:00Z").nanoseconds, now: now)
     }
-    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["2026-12-21", "2031-01-01"])
-    #expect(BackupRetention(periods: [.day: 2]).backupsToRemove(from: backups) == ["2031-01-01"])
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["2026-12-21"])
+    #expect(BackupRetention(periods: [.day: 2]).backupsToRemove(from: backups).isEmpty)
+  }
+
+  @Test("A clock that is behind prunes no more backups than the right one")
+  func retentionWithClockBehind() throws {
+    let now: Timestamp = try Self.time("2020-01-01T00:00:00Z")
+    let cluster: BackedUpCluster = .init(domain: "d", generation: 1)
+    let backups: [RetentionCandidate] = try Self.daily(5).enumerated().map { index, time in
+      RetentionCandidate(id: "\(index)", cluster: cluster, madeAt: time.nanoseconds, now: now)
+    }
+    #expect(BackupRetention(periods: [.day: 4]).backupsToRemove(from: backups) == ["0"])
   }
 
   @Test("A backup from a clock that was ahead does not count as the latest")

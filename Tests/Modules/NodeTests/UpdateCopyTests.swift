@@ -68,10 +68,44 @@ struct UpdateCopyTests {
           mkdir t out; echo B > t/b; echo C > t/c; touch -r t/b t/c; both "/t/b /t/c"
           ln -f t/c t/b; both "/t/b /t/c"
           ln t/b t/a; both /t/a; both ""
+          btrpc get -r /t/a /t/b out/t; same
           rm t/c out/t/c; btrpc mv /t/c /snapshot; ln out/t/a snapshot; ln t/a t/d; chmod 600 t/a
           both "/t/a /t/b /t/d"; both ""
           btrpc ls -l /snapshot | grep rw-r--r--; test $(stat -c %a snapshot) = 644
           """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("--update separates the names of a hard link that was split")
+  func splitLinks() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        Self.functions + """
+          both() { test "$(copied put -r t /)" = "$1"; test "$(copied get -r /t out | wc -w)" = $2; same; }
+          split() { cp -p $1 new; mv new $1; }
+          mkdir t out; echo A > t/a; for name in b c d; do ln t/a t/$name; done; both "/t/a /t/b /t/c /t/d" 4
+          split t/c; ln -f t/c t/d; both "/t/c /t/d" 2; both "" 0
+          split t/a; both /t/b 1; both "" 0
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("--update repeats the failed copy of a read-only file with hard links")
+  func failedCopy() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        """
+        echo old > a; ln a b; touch -d 2001-01-01 a; chmod 444 a; btrpc mkdir /t; btrpc put -r a b /t
+        chmod 644 a; echo new > a; chmod 444 a; btrpc chmod 555 /t
+        if btrpc put -r --update a b /t 2> said; then exit 1; fi
+        if grep 'separate files' said; then exit 1; fi
+        btrpc chmod 755 /t; btrpc put -r --update a b /t
+        test "$(btrpc cat /t/a /t/b | xargs)" = "new new"
+        """)
       withExtendedLifetime(scratch) {}
     }
   }

@@ -55,6 +55,11 @@ package struct BackupRetention: Codable, Hashable, Sendable {
 
   package var isEmpty: Bool { self.last == 0 && self.periods.values.allSatisfy { $0 == 0 } }
 
+  /// The rule that keeps each backup that either rule keeps.
+  package func union(_ other: BackupRetention) -> BackupRetention {
+    BackupRetention(last: max(self.last, other.last), periods: self.periods.merging(other.periods) { max($0, $1) })
+  }
+
   /// The indices of the backups to keep, given their times. Always includes the latest one.
   package func indicesToKeep(_ times: [Timestamp]) -> Set<Int> {
     // Of two backups with the same time, the one with the higher index is later.
@@ -91,6 +96,8 @@ package struct RetentionCandidate: Sendable {
   package var id: String
   package var cluster: BackedUpCluster
   package var time: Timestamp
+  /// The backup's own time if that lies in the future. ``time`` is then the earliest possible one.
+  fileprivate var futureTime: Timestamp?
   package var coverage: BackupCoverage = BackupCoverage(term: 0, index: 0, mayBeStale: false)
   /// Whether the backup lacks data that no process had any more.
   package var lacksData: Bool = false
@@ -110,11 +117,13 @@ package struct RetentionCandidate: Sendable {
   package init(id: String, cluster: BackedUpCluster, madeAt nanoseconds: Int64, now: Timestamp) {
     self.init(
       id: id, cluster: cluster, time: Timestamp(nanoseconds: BackupStore.sortKey(of: nanoseconds, now: now)))
+    let made: Timestamp = Timestamp(nanoseconds: nanoseconds)
+    if self.time < made { self.futureTime = made }
   }
 }
 
 extension BackupRetention {
-  /// The ids of the backups to remove. Each cluster's backups are considered separately.
+  /// The ids of the backups to remove. Each cluster's backups are counted separately.
   ///
   /// - Parameters:
   ///   - cluster: considers only this cluster's backups; nil for all. Other clusters may have other rules.
@@ -122,12 +131,25 @@ extension BackupRetention {
   package func backupsToRemove(
     from backups: [RetentionCandidate], of cluster: BackedUpCluster? = nil, sparing newBackupID: String? = nil
   ) -> [String] {
-    Dictionary(grouping: backups) { $0.cluster }.flatMap { owner, backups -> [String] in
+    let groups: [BackedUpCluster: [RetentionCandidate]] = Dictionary(grouping: backups) { $0.cluster }
+    let expired: [String] = groups.flatMap { owner, backups -> [String] in
       if let cluster, owner != cluster { return [] }
       let sorted: [RetentionCandidate] = backups.sorted { $0.time < $1.time }
       let kept: Set<String> = self.idsToKeep(sorted).union(self.idsToKeep(sorted.filter { !$0.isDamaged }))
       return backups.map(\.id).filter { !kept.contains($0) && $0 != newBackupID }
-    }.sorted()
+    }
+    var removed: Set<String> = Set(expired)
+    // A site's backup needs names and keys from a root backup of its time. Keys may have changed before or after it.
+    for (root, own) in groups where root.generation == 1 {
+      let usable: [RetentionCandidate] = own.filter { !$0.isDamaged && !$0.coverage.mayBeStale }
+      let sorted: [RetentionCandidate] = usable.sorted { $0.time < $1.time }
+      for site in backups where site.cluster.domain == root.domain && site.cluster != root {
+        if removed.contains(site.id) { continue }
+        if let before = sorted.last(where: { $0.time <= site.time }) { removed.remove(before.id) }
+        if let after = sorted.first(where: { $0.time >= site.time }) { removed.remove(after.id) }
+      }
+    }
+    return removed.sorted()
   }
 
   /// Applies the rule to one cluster's backups, oldest first, so that no backup displaces a better one.
@@ -136,6 +158,11 @@ extension BackupRetention {
     var kept: Set<String> = []
     for series in [backups, current, BackupCoverage.withoutOutdated(backups, coverage: \.coverage)] {
       kept.formUnion(self.indicesToKeep(series.map(\.time)).map { series[$0].id })
+    }
+    // This machine's clock may be the wrong one, so backups from the future form a series of their own.
+    let future: [RetentionCandidate] = backups.filter { $0.futureTime != nil }
+    for series in [future, future.filter { !$0.coverage.mayBeStale }] {
+      kept.formUnion(self.indicesToKeep(series.compactMap(\.futureTime)).map { series[$0].id })
     }
     // Processes of earlier releases do not mark their stale backups.
     if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }

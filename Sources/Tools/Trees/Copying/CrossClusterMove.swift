@@ -59,6 +59,7 @@ package struct CrossClusterMove: Sendable {
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
     let (info, copied) = try await self.copy(source, to: destination)
     let settings: MovedSettings = try await self.moveSettings(of: copied)
+    try await self.requireSameShares(copied, at: destination)
     settings.report(source, to: self.note)
     try await self.removeOriginals(copied)
     await settings.removeFormerLimits()
@@ -119,6 +120,8 @@ package struct CrossClusterMove: Sendable {
       throw Self.moveIntoItselfError(source)
     }
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
+    // A refusal half-way would leave a partial copy, which blocks the next attempt.
+    if original.type == .directory, self.copiesEntries { try await shares.requireMovable(source, to: destination) }
     var copied: [CopiedOriginal] = []
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.copier.existingFile(destination) {
@@ -196,9 +199,33 @@ package struct CrossClusterMove: Sendable {
       guard try await self.client.listPage(path.text, count: 1).entries.isEmpty else {
         throw BlocktreeError(code: .failedPrecondition, reason: .notEmpty, message: "The directory is not empty.")
       }
+      guard present.readcaps.isEmpty, present.owner.utf8.elementsEqual((self.client.profile.person ?? "").utf8) else {
+        // Its owner and the holders of its key would get the copy.
+        try await self.client.remove(path.text, .directory)
+        return try await self.client.makeDirectory(path.text, mode: 0o700)
+      }
       return try await self.client.setAttributes(
         path.text, AttributeChanges(mode: 0o700, access: []), followsLink: false)
     }
+  }
+
+  /// Throws if a share has changed since it was copied. Its copy then loses all members, as some may have been removed.
+  private func requireSameShares(_ copied: [CopiedOriginal], at destination: RemotePath) async throws {
+    var changed: RemotePath?
+    for original in copied where original.info.type == .directory {
+      let present: FileInfo = try await withErrorPath(original.path.text) {
+        try await self.client.stat(original.path.text, followsLink: false)
+      }
+      if present.share == original.info.share { continue }
+      changed = original.path
+      let copy: FileInfo = try await self.client.stat(original.copyPath.text, followsLink: false)
+      if let members = copy.share?.members, !members.isEmpty {
+        try await self.client.unshare(original.copyPath.text, from: members.map(\.person))
+      }
+    }
+    guard let changed else { return }
+    throw CommandFailure(
+      "\(changed): its share changed during the move, so all originals are kept; remove \(destination), and try again")
   }
 
   /// Removes the originals. Stops with an error at a file that was changed after its copy. That file and all later

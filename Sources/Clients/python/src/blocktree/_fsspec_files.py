@@ -46,6 +46,15 @@ class BlocktreeFile(AbstractBufferedFile):
             line += self.read(part.find(char[-1:]) + 1 or len(part))
         return bytes(line)
 
+    def readline(self, size: int | None = -1) -> Any:
+        """Takes a limit like other files. The inherited method does not."""
+        if size is None or size < 0:
+            return self.readuntil()
+        line: bytearray = bytearray()
+        while len(line) < size and not line.endswith(b"\n") and (byte := self.read(1)):
+            line += byte
+        return bytes(line)
+
     def close(self) -> None:
         self._file.close()
         super().close()
@@ -64,3 +73,10 @@ class BlocktreeTransaction(Transaction):
         else:
             kind = None
         super().__exit__(kind, exception, traceback)
+
+    def complete(self, commit: bool = True) -> None:
+        """Stores no file, and raises ValueError, if the content of one is missing."""
+        missing: list[str] = [file.path for file in self.files if commit and file._lacks_content]
+        super().complete(commit and not missing)
+        if missing:
+            raise ValueError(f"the transaction was not stored, because {missing[0]} was discarded or is still open")

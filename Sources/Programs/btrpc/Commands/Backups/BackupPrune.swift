@@ -14,9 +14,12 @@ struct BackupPrune: AsyncParsableCommand {
       Keeps the last backup of each hour, day, week, month or year (in UTC), for as many of them as you say; those \
       without a backup do not count. Each cluster's backups are counted separately. The latest backup is always kept.
 
+      A site's backup also keeps the root cluster's backups just before and after it, which have its keys.
+
       A damaged or stale backup never takes the place of a better one. The last backup that lacks no data is kept, too.
 
-      The backup that is furthest in the cluster's log is always kept.
+      The backup that is furthest in the cluster's log is always kept. Backups that are dated in the future are \
+      counted separately, because this machine's clock may be wrong.
 
       EXAMPLES:
         btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4 --keep-monthly 12

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import TestSupport
+import Testing
+
+@Suite("Moving shared folders by a copy", .timeLimit(.minutes(15)))
+struct NestedShareMoveTests {
+  private static let people: String = """
+    btrpc cluster raise-format
+    for name in ann bob; do btrpc user add /$name --create-profile $name; done
+    btrpc mkdir /site
+    """
+
+  private static let moves: String = """
+    ann() { btrpc --profile ann "$@"; }
+    bob() { btrpc --profile bob "$@"; }
+    refused() { if "$@"; then echo "not refused: $*" >&2; exit 1; fi; }
+    btrpc mkdir -m 0777 /open /site/open /site/team; btrpc share add /site/team /ann /bob
+
+    # A repeated restore does not fill a folder that lacks its share.
+    ann mkdir -p /open/own/pay; ann share add /open/own/pay /ann; echo one | ann put - /open/own/pay/file
+    ann rm -r /open/own
+    refused ann trash restore /open/own --to /site/team/restored
+    bob mkdir /site/team/restored/pay
+    refused ann trash restore /open/own --to /site/team/restored
+    refused bob cat /site/team/restored/pay/file
+
+    # The owner and the key of a replaced directory give no access.
+    bob mkdir /site/open/owned; btrpc mkdir /site/open/keyed; btrpc grant /site/open/keyed /bob --key
+    for name in owned keyed; do
+      btrpc mkdir /$name; btrpc share add /$name /ann; echo one | ann put - /$name/file
+      btrpc mv /$name /site/open
+      ann cat /site/open/$name/file; refused bob cat /site/open/$name/file
+    done
+
+    # A refused move copies nothing.
+    btrpc mkdir -p /team/plan/pay; btrpc share add /team /ann /bob; btrpc share add /team/plan/pay /ann
+    ann mkdir -p /open/plan/pay; ann share add /open/plan/pay /ann
+    refused ann mv /team/plan /site/team; refused bob mv /team/plan /site/team; refused ann mv /open/plan /site/team
+    refused btrpc stat /site/team/plan
+    btrpc mv /team/plan /site/team
+    """
+
+  @Test("A share keeps its people, or its files stay where they are")
+  func keepsPeople() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let scratch = try Scratch()
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      try await shell.succeed(Self.people)
+      try await cluster.add(1, to: "/site")
+      try await shell.succeed(Self.moves)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+}
