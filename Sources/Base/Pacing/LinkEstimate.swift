@@ -18,6 +18,8 @@ package struct LinkEstimate: Hashable, Sendable {
   private static let dividedWindowByteCountMin: Int = 512 << 10
   /// A long link that was idle for this time may be shared or throttled now.
   private static let pauseMin: UInt64 = 100_000_000
+  /// An upload seals three pieces of this size before it has measured the first one.
+  private static let resumedWindowByteCountMax: Int = 256 << 10
   /// After this time without a transfer, the link may have become slower.
   private static let fastWindowLifetime: UInt64 = 2_000_000_000
   private static let slowWindowLifetime: UInt64 = 60_000_000_000
@@ -82,7 +84,7 @@ package struct LinkEstimate: Hashable, Sendable {
     guard now >= self.lastTransferAt + Self.pauseMin, self.roundTrips.latest ?? 0 >= Self.longRoundTripMin else {
       return
     }
-    self.measuredWindow = self.measuredWindow.map { min($0, Self.dividedWindowByteCountMin) }
+    self.measuredWindow = self.measuredWindow.map { min($0, Self.resumedWindowByteCountMax) }
   }
 
   /// Records a completed transfer.

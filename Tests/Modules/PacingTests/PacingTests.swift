@@ -87,7 +87,7 @@ struct PacingTests {
     }
     #expect(pacer.windowByteCount == 64 << 20)
     wait(150)
-    #expect(pacer.windowByteCount == (roundTrip == 1 ? 64 << 20 : 512 << 10))
+    #expect(pacer.windowByteCount == (roundTrip == 1 ? 64 << 20 : 256 << 10))
   }
 
   @Test("Transfers share the window, and a failed one returns its part without growth")
