@@ -163,4 +163,18 @@ struct TravellingSettingsTests {
       #expect(try await rule(root) == 300)
     }
   }
+
+  @Test("A site that is cut off does not fail the job that copies trash rules")
+  func trashRuleOfCutOffSite() async throws {
+    var change = AttributeChange()
+    change.trash = try TrashRule(keptSeconds: 100)
+    try await DelegatedSite.with { [change] scene in
+      let root = scene.rootFilesystem
+      _ = try await root.cutOff(DelegatedSite.path, true, root.asOwner)
+      _ = try await root.setAttributes(.root, follow: true, change, root.asOwner)
+      let rules = InheritedTrashRules(filesystem: root)
+      await #expect(throws: FilesystemError.self) { try await rules.update(DelegatedSite.path) }
+      try await rules.update(atOrBelow: .root)
+    }
+  }
 }

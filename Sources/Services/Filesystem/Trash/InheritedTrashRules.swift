@@ -30,7 +30,13 @@ struct InheritedTrashRules: Sendable {
     let directories: Set<TreePath> = self.filesystem.member?.credentials.sectorHostDirectories ?? []
     var failure: (any Error)?
     for directory in directories.sorted() where path.isSameOrAncestor(of: directory) {
-      do { try await self.update(directory) } catch { failure = error }
+      do {
+        try await self.update(directory)
+      } catch FilesystemError.noKey {
+        // A directory that is cut off inherits no changes.
+      } catch {
+        failure = error
+      }
     }
     if let failure { throw failure }
   }
