@@ -90,12 +90,18 @@ struct BackupGet: AsyncParsableCommand {
     }
     if self.options.json {
       try JSONOutput.print(results.files)
-    } else if !self.quiet, results.files.count > 0 {
+    } else if !self.quiet, results.files.count > 0, !Self.isStandardOutput(destination) {
       let count = results.files.count
       let times = tree.usedBackups.map { "\($0.id), made \(Format.time($0.time, seconds: true))" }
       try CommandOutput.printLine(
         Terminal.escaped("copied \(count == 1 ? "1 file" : "\(count) files") from \(times.joined(separator: "; "))"))
     }
     if results.hasFailed { throw ExitCode.failure }
+  }
+
+  /// Whether a path such as `/dev/stdout` leads to standard output, where a summary would become part of the data.
+  private static func isStandardOutput(_ path: String) -> Bool {
+    guard let output = try? LocalFile.describe("/dev/stdout", followsLink: true) else { return false }
+    return (try? LocalFile.describe(path, followsLink: true))?.identity == output.identity
   }
 }
