@@ -74,4 +74,45 @@ struct WebLinkCommandTests {
       """#)
     _ = try await process.stop()
   }
+
+  @Test("a link stops at a nested share with other people, and WebDAV does not replace a share")
+  func nestedShares() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      #"""
+      export BLOCKTREE_LOGINS=$PWD/logins
+      is() { test "$(curl --silent --insecure --noproxy '*' -o answer --write-out '%{http_code}' "${@:2}")" = $1; }
+      btrpc cluster raise-format
+      for person in ann bob; do btrpc user add /$person --create-profile $person; done
+      btrpc mkdir -p /team/p/hr /team/p/same /team/new /team/old
+      for folder in /team /team/p/same; do btrpc share add $folder /ann /bob; done
+      btrpc share add /team/p/hr /ann
+      echo SECRET | btrpc put - /team/p/hr/pay
+      echo public | btrpc put - /team/p/same/note
+      password=$(btrpc --json login add /ann | sed -nE 's/.*"password" *: *"([^"]*)".*/\1/p')
+      btrpc --json web --listen 127.0.0.1:0 >served 2>web.log &
+      until test -s served; do kill -0 $!; sleep 0.05; done
+
+      link=$(btrpc --profile ann share link /team/p)
+      is 200 $link/same/note
+      for path in hr/ hr/pay 'hr/pay?preview' 'hr?zip'; do is 404 "$link/$path"; done
+      for kind in zip archive; do
+        is 200 "$link?$kind"
+        (! grep -aE 'SECRET|hr/pay' answer)
+      done
+      is 200 $(btrpc --profile ann share link /team/p/hr)/pay
+
+      dav() { is $1 --user "ann:$password" --request $2 --header "Destination: /dav$3" ${link%/s/*}/dav/team/new; }
+      for method in COPY MOVE; do
+        for target in /team/p/hr /team/p; do
+          dav 409 $method $target
+          grep 'shared folder' answer
+        done
+        dav 204 $method /team/old
+      done
+      kill $!
+      """#)
+    _ = try await process.stop()
+  }
 }

@@ -17,6 +17,9 @@ enum ChangeError {
   static let sameFile: BlocktreeError = .init(code: .permissionDenied, message: "Both names lead to the same file.")
   static let nested: BlocktreeError = .init(
     code: .failedPrecondition, reason: .loop, message: "One path lies within the other.")
+  static let endsShare: BlocktreeError = .init(
+    code: .failedPrecondition, reason: .shareRefused,
+    message: "This was not replaced, as it is or contains a shared folder; put the files into it instead.")
 
   static func locked(by person: String?) -> BlocktreeError {
     BlocktreeError(

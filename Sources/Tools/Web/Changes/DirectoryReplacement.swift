@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Trees
 
 /// A move to another cluster failed half-way. The part that was copied lies beside the destination, and some originals
 /// may have been removed.
@@ -43,6 +44,7 @@ struct DirectoryReplacement: Sendable {
   func replace(
     _ path: WebPath, with moved: WebPath?, _ make: (WebPath) async throws -> Void
   ) async throws -> FileInfo {
+    if try await self.containsShare(path) { throw PathFailure(path: path.text, error: ChangeError.endsShare) }
     if let moved {
       do {
         return try await self.client.rename(
@@ -79,6 +81,27 @@ struct DirectoryReplacement: Sendable {
       }
       throw ReplacedNotTrashed(error, path) ?? error
     }
+  }
+
+  /// Whether a tree has a share that is not automatic, as far as the caller may look.
+  private func containsShare(_ top: WebPath) async throws -> Bool {
+    let visit: @Sendable (WebPath) async throws -> (Bool, [WebPath]) = { path in
+      var below: [WebPath] = []
+      do {
+        let info: FileInfo = try await self.client.stat(path.text, followsLink: false)
+        if info.share?.isAutomatic == false { return (true, []) }
+        guard info.type == .directory else { return (false, []) }
+        for try await entry in self.client.list(path.text) where entry.type == .directory {
+          below.append(path.appending(entry.name))
+        }
+      } catch {
+        // The domain refuses to replace contents that are closed to the caller.
+        if LookupFailure(error) == .unknown { throw error }
+      }
+      return (false, below)
+    }
+    return try await TreeWalk.run(from: top, directoryCountMax: .max, visit: visit, continues: { !$0 })
+      .findings.contains(true)
   }
 
   /// Removes a copy that is not needed, as far as possible.
