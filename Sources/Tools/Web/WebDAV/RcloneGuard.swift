@@ -5,11 +5,14 @@ internal import HTTPTypes
 internal import HummingbirdCore
 private import Synchronization
 
-/// Applies ``RcloneUploads`` to requests. Other programs mean their DELETE: Finder removes its own empty file.
+/// Applies ``RcloneUploads`` and ``RcloneSpellings`` to requests.
+///
+/// Other programs mean their DELETE: Finder removes its own empty file.
 final class RcloneGuard: Sendable {
   private static let refusalStatuses: [HTTPResponse.Status] = [.preconditionFailed, .locked, .insufficientStorage]
 
   private let uploads: Mutex<RcloneUploads> = Mutex(RcloneUploads(now: .now))
+  private let spellings: Mutex<RcloneSpellings> = Mutex(RcloneSpellings())
 
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     guard request.headers["user-agent"]?.hasPrefix("rclone/") == true else {
@@ -22,9 +25,23 @@ final class RcloneGuard: Sendable {
     case "DELETE" where self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) }):
       // rclone does not repeat the request after this status.
       return .response(.plain(.conflict, "Not removed: a failed upload needs no cleanup. To remove it, try again."))
+    case "DELETE":
+      guard await self.mayBeMoveOntoItself(path, dav.site) else { break }
+      return .response(
+        .plain(.conflict, "Not removed: two Unicode forms name this one folder. Use one form, and wait five minutes."))
     default: break
     }
     return await dav.answer(request, on: path)
+  }
+
+  private func mayBeMoveOntoItself(_ path: WebPath, _ site: WebSite) async -> Bool {
+    let pairs: [(WebPath, WebPath)] = self.spellings.withLock { $0.noteRemoval(of: path, now: .now) }
+    for (one, other) in pairs {
+      guard let first = try? await site.names.stored(one), let second = try? await site.names.stored(other),
+        first != second
+      else { return true }
+    }
+    return false
   }
 
   private func list(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
@@ -32,6 +49,7 @@ final class RcloneGuard: Sendable {
     guard case .body(let read) = result else { return result }
     return .body { content in
       let response: Response = await read(content)
+      if response.status.kind == .successful { self.spellings.withLock { $0.noteListing(of: path, now: .now) } }
       // Check afterwards, to notice each save that the response can show.
       let mayShowLaterSave: Bool = await self.mayHaveLaterSave(at: path, dav.site)
       self.uploads.withLock { $0.noteListing(of: path, mayShowLaterSave: mayShowLaterSave, now: .now) }
