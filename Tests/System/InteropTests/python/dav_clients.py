@@ -131,6 +131,7 @@ SEQUENCES = {
         DELETE a 409 | {rclone}
         PROPFIND a 207 | {rclone} | Depth: 0
         PUT a 412 | {rclone} | body ann
+        DELETE a 409 | {rclone}
         GET a 200 | {rclone} | has bob$
         PUT a 204 | {rclone} | body both
         PROPFIND a 207 | {rclone} | Depth: 0
