@@ -9,7 +9,7 @@ struct NestedShareMoveTests {
   private static let people: String = """
     btrpc cluster raise-format
     for name in ann bob; do btrpc user add /$name --create-profile $name; done
-    btrpc mkdir /site
+    btrpc mkdir /site; btrpc trash keep / 30d
     """
 
   private static let moves: String = """
