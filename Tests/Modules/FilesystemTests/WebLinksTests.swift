@@ -44,7 +44,7 @@ private struct MadeWebLink {
 
 @Suite("Links for outsiders")
 struct WebLinksTests {
-  @Test("a link opens exactly the files that its maker may read at that moment", arguments: Seeds.first(2))
+  @Test("a link opens exactly the files that its maker may read now, outside other shares", arguments: Seeds.first(2))
   func changingRights(seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await InProcessDomain.withFilesystem { domain, filesystem in
@@ -78,12 +78,22 @@ struct WebLinksTests {
           change.mode = Mode(truncating: ([0o700, 0o711, 0o744, 0o755] as [UInt32])[random.number(0...3)])
           _ = try? await filesystem.setAttributes(random.bool() ? folder : path(file), follow: false, change, owner)
         }
-        for file in files {
+        var shares: [Share?] = []
+        for name in folders {
+          shares.append(try await filesystem.stat(path(name), follow: false, for: InProcessDomain.owner).share)
+        }
+        for (level, file) in files.enumerated() {
           let mayRead: Bool = (try? await filesystem.get(file, as: ann.credential.identity)) != nil
           outcomes.insert(mayRead)
           for made in links where file.hasPrefix(made.link.path) {
             let inner: String = made.link.isDirectory ? String(file.dropFirst(made.link.path.count)) : "/"
-            #expect(try await made.opens(inner, in: filesystem) == mayRead, Seeds.again(seed))
+            // The owner manages all shares here, so they differ only by their members.
+            let top: Int = folders.firstIndex(of: made.link.path) ?? level
+            let around: [Share] = shares[...top].compactMap { $0 }
+            let nested: [Share] = shares[top...level].dropFirst().compactMap { $0 }
+            let isStopped: Bool = nested.contains { !$0.isAutomatic && $0.members != around.last?.members }
+            let isExpected: Bool = mayRead && !isStopped
+            #expect(try await made.opens(inner, in: filesystem) == isExpected, Seeds.again(seed))
           }
         }
       }
