@@ -70,7 +70,7 @@ struct BackupGetTests {
     #expect(versions.map(\.size) == [8, 18])
     let (first, second) = (versions[0].backup, versions[1].backup)
     #expect(try await self.shell.succeed("btrpc backup get kept /letter.txt -") == "Dear Bob, dear Ann")
-    #expect(try await self.shell.succeed("btrpc backup get kept /letter.txt /dev/stdout") == "Dear Bob, dear Ann")
+    #expect(try await self.shell.succeed("btrpc backup get kept /letter.txt /dev/stdout | cat") == "Dear Bob, dear Ann")
     #expect(try await self.shell.succeed("btrpc backup get kept /letter.txt - --at \(first)") == "Dear Ann")
     let copied = try await self.json([Copied].self, "backup get kept /letter.txt --id \(first)")
     #expect(copied.map(\.path) == ["/letter.txt"] && copied[0].backup == first && copied[0].size == 8)
