@@ -71,7 +71,11 @@ extension SectorStore {
 
     init(byteCountMax: Int) { self.byteCountMax = byteCountMax }
 
-    var isFull: Bool { self.byteCount >= self.byteCountMax }
+    var isFull: Bool {
+      // A step can list the damaged blocks of only one group. Further ones would stay unrepaired and unreported.
+      if case .block? = self.damaged.last { return true }
+      return self.byteCount >= self.byteCountMax
+    }
 
     mutating func note(_ places: [DamagePlace]) {
       for place in places where !self.damaged.contains(place) {
