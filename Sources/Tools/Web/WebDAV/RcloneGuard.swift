@@ -5,31 +5,74 @@ internal import HTTPTypes
 internal import HummingbirdCore
 private import Synchronization
 
-/// Applies ``RcloneUploads`` and ``RcloneSpellings`` to requests.
+/// Applies ``RcloneUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
 ///
 /// Other programs mean their DELETE: Finder removes its own empty file.
 final class RcloneGuard: Sendable {
+  /// Has nil for a free name.
+  private typealias Lookup = Result<FileInfo?, any Error>
+
   private static let refusalStatuses: [HTTPResponse.Status] = [.preconditionFailed, .locked, .insufficientStorage]
 
   private let uploads: Mutex<RcloneUploads> = Mutex(RcloneUploads(now: .now))
+  private let announcements: Mutex<RcloneAnnouncements> = Mutex(RcloneAnnouncements())
+  private let runs: Mutex<RcloneRuns> = Mutex(RcloneRuns())
   private let spellings: Mutex<RcloneSpellings> = Mutex(RcloneSpellings())
 
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     guard request.headers["user-agent"]?.hasPrefix("rclone/") == true else {
       return await dav.answer(request, on: path)
     }
+    let runStart: Timestamp? = request.headers[RcloneRuns.header].map { name in
+      self.runs.withLock { $0.start(of: name, now: .now) }
+    }
     switch request.method {
-    case "PUT": return await self.put(request, on: path, dav)
+    case "PUT": return await self.put(request, on: path, runStart: runStart, dav)
+    case "DELETE": return await self.remove(request, on: path, runStart: runStart, dav)
     case "PROPFIND": return await self.list(request, on: path, dav)
+    case "MKCOL": return await self.makeFolder(request, on: path, dav)
     case "GET": self.uploads.withLock { $0.noteDownload(of: path) }
-    case "DELETE" where self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) }):
+    case "COPY", "MOVE":
+      guard let text = request.headers["destination"], let target = dav.destination(text, request) else { break }
+      self.announcements.withLock { $0.noteArrival(at: target) }
+    default: break
+    }
+    return await dav.answer(request, on: path)
+  }
+
+  private func makeFolder(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
+    let result: RequestHeadResult = await dav.answer(request, on: path)
+    guard case .body(let read) = result else { return result }
+    return .body { content in
+      let response: Response = await read(content)
+      // rclone takes both for an existing folder. A new one has no file to lose.
+      if response.status == .methodNotAllowed || response.status == .locked {
+        self.announcements.withLock { $0.add(path, now: .now) }
+      }
+      return response
+    }
+  }
+
+  private func remove(_ request: RequestHead, on path: WebPath, runStart: Timestamp?, _ dav: DAVSite) async
+    -> RequestHeadResult
+  {
+    if self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) })
+      || self.announcements.withLock({ $0.takeCleanup(of: path, now: .now) })
+    {
       // rclone does not repeat the request after this status.
       return .response(.plain(.conflict, "Not removed: a failed upload needs no cleanup. To remove it, try again."))
-    case "DELETE":
-      guard await self.mayBeMoveOntoItself(path, dav.site) else { break }
+    }
+    if await self.mayBeMoveOntoItself(path, dav.site) {
       return .response(
         .plain(.conflict, "Not removed: two Unicode forms name this one folder. Use one form, and wait five minutes."))
-    default: break
+    }
+    var request: RequestHead = request
+    if let runStart, !path.meansDirectory {
+      let file: Lookup = await Self.file(at: path, dav.site)
+      if let refusal = Self.refusal(toChange: file, inRunFrom: runStart) { return .response(refusal) }
+      if case .success(let info?) = file {
+        request.headers["if-match"] = request.headers["if-match"] ?? info.entityTag
+      }
     }
     return await dav.answer(request, on: path)
   }
@@ -50,6 +93,7 @@ final class RcloneGuard: Sendable {
     return .body { content in
       let response: Response = await read(content)
       if response.status.kind == .successful { self.spellings.withLock { $0.noteListing(of: path, now: .now) } }
+      self.announcements.withLock { $0.noteListing(of: path) }
       // Check afterwards, to notice each save that the response can show.
       let mayShowLaterSave: Bool = await self.mayHaveLaterSave(at: path, dav.site)
       self.uploads.withLock { $0.noteListing(of: path, mayShowLaterSave: mayShowLaterSave, now: .now) }
@@ -63,8 +107,17 @@ final class RcloneGuard: Sendable {
     return EntityTag(tag)?.namesContent(of: info) != true
   }
 
-  private func put(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
-    let present: RcloneUploads.Version? = try? await Self.version(at: path, dav.site)
+  private func put(_ request: RequestHead, on path: WebPath, runStart: Timestamp?, _ dav: DAVSite) async
+    -> RequestHeadResult
+  {
+    self.announcements.withLock { $0.noteArrival(at: path) }
+    let file: Lookup = await Self.file(at: path, dav.site)
+    if let runStart, let refusal = Self.refusal(toChange: file, inRunFrom: runStart) {
+      self.uploads.withLock { $0.noteRefusal(of: path, now: .now) }
+      return .response(refusal)
+    }
+    var present: RcloneUploads.Version?
+    if case .success(let info) = file { present = info.map { .tagged($0.entityTag) } ?? .absent }
     let begun: ContinuousClock.Instant = .now
     // A first attempt must not replace a save that arrives during the upload.
     let required: RcloneUploads.Version? =
@@ -92,11 +145,24 @@ final class RcloneGuard: Sendable {
     }
   }
 
-  /// Throws for a symbolic link without a target, which no condition can describe.
-  private static func version(at path: WebPath, _ site: WebSite) async throws -> RcloneUploads.Version {
-    let stored: WebPath = try await site.names.stored(path)
-    guard var info = try await site.client.statIfExists(stored, followsLink: false) else { return .absent }
-    if info.type == .symbolicLink { info = try await site.client.stat(stored.text) }
-    return .tagged(info.entityTag)
+  private static func refusal(toChange file: Lookup, inRunFrom start: Timestamp) -> Response? {
+    switch file {
+    case .success(let info?) where info.changed > start:
+      .plain(.preconditionFailed, "The file has changed since this run began. The next run keeps that change.")
+    case .failure(let error) where LookupFailure(error) == .unknown:
+      .plain(HTTPResponse.Status(error), "The file could not be checked for changes.")
+    case .success, .failure: nil
+    }
+  }
+
+  /// Fails for a symbolic link without a target, which no condition can describe.
+  private static func file(at path: WebPath, _ site: WebSite) async -> Lookup {
+    do {
+      let stored: WebPath = try await site.names.stored(path)
+      let info: FileInfo? = try await site.client.statIfExists(stored, followsLink: false)
+      return .success(try await info?.type == .symbolicLink ? site.client.stat(stored.text) : info)
+    } catch {
+      return .failure(error)
+    }
   }
 }

@@ -155,6 +155,21 @@ SEQUENCES = {
         PUT a 412 | {rclone} | body ann
         GET a 200 | has longer$
     """,
+    "rclone-names-its-run": """
+        bob PUT a 201 | body one
+        bob PUT b 201 | body one
+        $ ln -s b {dir}/link
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 1 | Depth: 1
+        bob PUT a 204 | X-OC-Mtime: 1546344000 | body bob
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 1 | Depth: 1
+        DELETE a 412 | {rclone} | X-Sync-Run: 1
+        PUT a 412 | {rclone} | X-Sync-Run: 1 | body ann
+        DELETE a 409 | {rclone} | X-Sync-Run: 1
+        DELETE link 204 | {rclone} | X-Sync-Run: 1
+        PUT b 204 | {rclone} | X-Sync-Run: 1 | body ann
+        GET a 200 | has bob$
+        DELETE a 204 | {rclone} | X-Sync-Run: 2
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
