@@ -31,7 +31,7 @@ from ._messages import Message, Refusal
 from ._pending import PendingFile
 from ._profile import Profile, tls_name
 
-__version__ = "1.1.0"
+__version__ = "1.2.0"
 
 __all__ = [
     "AlreadyExists",
