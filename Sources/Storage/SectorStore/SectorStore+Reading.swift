@@ -91,6 +91,12 @@ extension SectorStore {
     return try self.live.inodes(parent: parent)
   }
 
+  /// The selected inodes, in order. May wait for the disk.
+  package func inodes(_ selection: InodeSelection) throws(StoreError) -> [UInt64] {
+    try self.live.throwIfFailed()
+    return try self.live.inodes(selection)
+  }
+
   /// Inodes whose record has these flags, in order. May wait for the disk.
   package func inodes(flag: RecordFlags) throws(StoreError) -> [UInt64] {
     try self.live.throwIfFailed()

@@ -81,6 +81,9 @@ package final class SimulatedIndex: StoreIndex, Sendable {
   package func inodes(parent: UInt64) -> [UInt64] {
     self.state.withLock { $0.records.values.filter { $0.parents.contains(parent) }.map(\.inode) }
   }
+  package func inodes(_ selection: InodeSelection) -> [UInt64] {
+    self.state.withLock { $0.records.values.filter(selection.contains).map(\.inode) }
+  }
   package func parentInodes() -> [UInt64] { self.state.withLock { Set($0.records.values.flatMap(\.parents)).sorted() } }
   package func inodes(flag: RecordFlags) -> [UInt64] {
     self.state.withLock { $0.records.values.filter { $0.flags.isSuperset(of: flag) }.map(\.inode) }

@@ -149,6 +149,7 @@ package struct ClusterQuotas: Sendable {
   }
 
   private static let countingPause = Duration.milliseconds(2)
+  private static let countCommandsInFlightMax: Int = 128
 
   private var mustCountForQuotas: Bool { self.log.isLeading && self.log.store.hasUncountedQuotas }
 
@@ -157,14 +158,29 @@ package struct ClusterQuotas: Sendable {
     let term = try await self.log.requireLeadingTerm()
     let quotas = try self.log.translating(self.log.store.quotas())
     guard let first = quotas.filter({ !$0.isCounted }).map(\.countedThrough).min() else { return }
-    let last = first + QuotaCommand.inodesPerCountCommandMax
-    // Hold the lock, so that no inode with a higher number can enter the log before this entry.
-    let pending = try self.log.inOrder { leader throws(SectorError) in
-      guard leader.term == term else { throw .leadershipLost }
-      let command = QuotaCommand.count(after: first, through: last, isLast: last >= leader.nextInode)
-      return try self.log.propose(Change(facts: [command.fact]), in: term)
+    let step: UInt64 = QuotaCommand.inodesPerCountCommandMax
+    // A restore skips many numbers. Commands for unused numbers cost little, so they need not wait for each other.
+    let end: UInt64 = try await self.log.readFromDisk { store throws(StoreError) -> UInt64 in
+      var end: UInt64 = first + step
+      for _ in 1..<Self.countCommandsInFlightMax {
+        guard try store.inodes(.numbered(end - step + 1...end)).isEmpty else { break }
+        end += step
+      }
+      return end
     }
-    try await self.log.waitUntilDurable(pending)
+    var pending: PendingChange?
+    for after in stride(from: first, to: end, by: Int(step)) {
+      // Hold the lock, so that no inode with a higher number can enter the log before this entry.
+      let (proposed, isLast) = try self.log.inOrder { leader throws(SectorError) -> (PendingChange, Bool) in
+        guard leader.term == term else { throw .leadershipLost }
+        let isLast: Bool = after + step >= leader.nextInode
+        let command = QuotaCommand.count(after: after, through: after + step, isLast: isLast)
+        return (try self.log.propose(Change(facts: [command.fact]), in: term), isLast)
+      }
+      pending = proposed
+      if isLast { break }
+    }
+    if let pending { try await self.log.waitUntilDurable(pending) }
   }
 
   /// The limits that a process of another cluster takes over: all of them in a drain; that of its directory and those

@@ -65,6 +65,14 @@ package struct ChangeLayer: Sendable {
     }
   }
 
+  func overlay(_ inodes: inout Set<UInt64>, _ selection: InodeSelection) {
+    inodes = inodes.filter { self.records[$0] == nil }
+    if case .numbered(let numbers) = selection, numbers.upperBound - numbers.lowerBound < UInt64(self.records.count) {
+      return inodes.formUnion(numbers.filter { self.records[$0]?.record != nil })
+    }
+    for (inode, change) in self.records where change.record.map(selection.contains) == true { inodes.insert(inode) }
+  }
+
   func overlay(_ inodes: inout Set<UInt64>, flag: RecordFlags) {
     inodes = inodes.filter { self.records[$0] == nil }
     for inode in self.flagged where self.records[inode]?.record?.flags.isSuperset(of: flag) == true {

@@ -252,6 +252,12 @@ struct AppliedState: Sendable {
     self.active.overlay(&inodes, parent: parent)
   }
 
+  func overlay(_ inodes: inout Set<UInt64>, _ selection: InodeSelection) {
+    self.lastCheckpointedLayer.overlay(&inodes, selection)
+    self.frozen?.overlay(&inodes, selection)
+    self.active.overlay(&inodes, selection)
+  }
+
   func overlay(_ inodes: inout Set<UInt64>, flag: RecordFlags) {
     self.lastCheckpointedLayer.overlay(&inodes, flag: flag)
     self.frozen?.overlay(&inodes, flag: flag)

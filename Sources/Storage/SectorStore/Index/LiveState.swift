@@ -152,6 +152,14 @@ final class LiveState: Sendable {
     }
   }
 
+  func inodes(_ selection: InodeSelection) throws(StoreError) -> [UInt64] {
+    try self.combinedInodes { () throws(StoreError) in
+      try self.index.inodes(selection)
+    } overlay: {
+      $0.overlay(&$1, selection)
+    }
+  }
+
   private func combinedInodes(
     index: () throws(StoreError) -> [UInt64], overlay: (AppliedState, inout Set<UInt64>) -> Void
   ) throws(StoreError) -> [UInt64] {

@@ -235,6 +235,21 @@ package final class SQLiteIndex: StoreIndex {
     }
   }
 
+  package func inodes(_ selection: InodeSelection) throws(StoreError) -> [UInt64] {
+    switch selection {
+    case .numbered(let numbers):
+      return try self.read { database in
+        try database.cachedStatement(sql: "SELECT inode FROM records WHERE inode BETWEEN ? AND ?")
+          .rows([Int64(clamping: numbers.lowerBound), Int64(clamping: numbers.upperBound)]) { $0.unsigned(0) }
+      }
+    case .withoutParents:
+      return try self.read { database in
+        try database.cachedStatement(sql: "SELECT inode FROM records WHERE length(parents) = 0")
+          .rows([]) { $0.unsigned(0) }
+      }
+    }
+  }
+
   package func parentInodes() throws(StoreError) -> [UInt64] {
     try self.read { try $0.cachedStatement(sql: "SELECT DISTINCT parent FROM parents").rows([]) { $0.unsigned(0) } }
   }

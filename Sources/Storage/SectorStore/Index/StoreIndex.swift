@@ -26,6 +26,7 @@ package protocol StoreIndex: AnyObject, Sendable {
   /// Calls `body` for each group. Damaged rows are skipped: their blocks are lost in any case.
   func forEachBlockGroup(_ body: (BlockGroupKey, BlockGroup) -> Void) throws(StoreError)
   func inodes(parent: UInt64) throws(StoreError) -> [UInt64]
+  func inodes(_ selection: InodeSelection) throws(StoreError) -> [UInt64]
   /// The inodes that are the parent of a record.
   func parentInodes() throws(StoreError) -> [UInt64]
   func inodes(flag: RecordFlags) throws(StoreError) -> [UInt64]

@@ -6,6 +6,7 @@ internal import Synchronization
 protocol QuotaRecordSource {
   func record(_ inode: UInt64) throws(StoreError) -> StoredRecord?
   func inodes(parent: UInt64) throws(StoreError) -> [UInt64]
+  func inodes(_ selection: InodeSelection) throws(StoreError) -> [UInt64]
 }
 
 extension LiveState: QuotaRecordSource {}
@@ -180,7 +181,7 @@ struct QuotaAccounting<Records: QuotaRecordSource> {
         return quota
       })
     if counted.isEmpty { return [] }
-    for inode in first + 1...last {
+    for inode in try self.records.inodes(.numbered(first + 1...last)) {
       do throws(StoreError) {
         guard let record = try self.records.record(inode) else { continue }
         let item = CountedInode(record)
