@@ -297,6 +297,25 @@ extension AttributesPart: RecordPart {
   }
 }
 
+extension EntryCopy {
+  init(_ message: Blocktree_V1_EntryCopy) throws(RecordError) {
+    guard message.readers.count <= Self.readersMax + 1 else { throw .tooLarge("entry_copy") }
+    self.init(
+      keyEpoch: message.keyEpoch, sealedName: Array(message.sealedName), sealedKey: Array(message.sealedKey),
+      readers: message.readers.map { Array($0) }, openDepth: Int(message.openDepth))
+  }
+
+  var message: Blocktree_V1_EntryCopy {
+    .with {
+      $0.keyEpoch = self.keyEpoch
+      $0.sealedName = Data(self.sealedName)
+      $0.sealedKey = Data(self.sealedKey)
+      $0.readers = self.readers.map { Data($0) }
+      $0.openDepth = UInt32(clamping: self.openDepth)
+    }
+  }
+}
+
 extension LinksPart: RecordPart {
   package static var purpose: SigningPurpose { .linksPart }
 
@@ -310,6 +329,7 @@ extension LinksPart: RecordPart {
       fileID: FileID(message.fileID), version: Version(message.version), count: message.count, parents: parents)
     (self.lastShared, self.lineage) = (message.lastSharedNs, message.lineage)
     self.isFrozen = message.frozen
+    if message.hasEntryCopy { self.entryCopy = try EntryCopy(message.entryCopy) }
     if message.hasPending {
       self.pending = try PendingMark(
         directory: FileID(message.pending.directory),
@@ -329,6 +349,7 @@ extension LinksPart: RecordPart {
     message.version = self.version.rawValue
     message.count = self.count
     message.frozen = self.isFrozen
+    if let entryCopy { message.entryCopy = entryCopy.message }
     message.parents = self.parents.map(\.message)
     (message.lastSharedNs, message.lineage) = (self.lastShared, self.lineage)
     if let pending = self.pending {

@@ -165,6 +165,8 @@ package struct LinksPart: Hashable, Sendable {
   package var lastShared: Int64 = 0
   /// Identifies a file across saves; 0 if unknown.
   package var lineage: Int64 = 0
+  /// Set if another cluster stores the directory. Read it through ``InodeRecord/entryCopy``.
+  package var entryCopy: EntryCopy?
   package var actingFor: TreePath?
 
   package init(fileID: FileID, version: Version, count: UInt32, parents: [FileID]) {

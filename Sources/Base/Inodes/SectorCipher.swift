@@ -209,6 +209,8 @@ package struct SectorCipher: Sendable {
     case inlineContent = 0xFFFF_FFFF_FFFF_FF01
     case extendedAttributes = 0xFFFF_FFFF_FFFF_FF02
     case earlierKey = 0xFFFF_FFFF_FFFF_FF03
+    case copiedName = 0xFFFF_FFFF_FFFF_FF04
+    case copiedKey = 0xFFFF_FFFF_FFFF_FF05
   }
 
   /// Seals a small value for a record: nonce (12 bytes), tag (16), ciphertext.

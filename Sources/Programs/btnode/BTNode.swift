@@ -21,7 +21,8 @@ struct BTNode: AsyncParsableCommand {
       """,
     version: "btnode \(Release.name)",
     subcommands: [
-      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, DiscardStore.self, Demo.self,
+      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, Reattach.self,
+      DiscardStore.self, Demo.self,
     ])
 
   /// Like ArgumentParser's own function, but prints a failure as one line with the exit status 1. The status for wrong

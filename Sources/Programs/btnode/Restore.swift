@@ -18,7 +18,8 @@ struct Restore: AsyncParsableCommand {
       On a new machine, you only need the backup and the root principal's key (--root-key). The command creates DIR, \
       with new keys for the process that made the backup, and with a profile of the domain's owner. The owner's old \
       profile keeps working if it is beside the root key, or named with --profile. Otherwise the owner gets new keys, \
-      and the old ones are refused.
+      and the old ones are refused. The root key does not open cut-off directories: they need the owner's old \
+      profile, or another holder of their key, which you name with --key-from.
 
       If the process's directory was not lost, the command uses it, but it must not contain a store (generation-1): \
       move a damaged store away first.
@@ -94,6 +95,13 @@ struct Restore: AsyncParsableCommand {
     completion: .directory)
   var ownerProfile: String?
 
+  @Option(
+    name: .customLong("key-from"),
+    help: ArgumentHelp(
+      "A profile, or a process's directory, with the key of a cut-off directory; may be repeated.", valueName: "dir"),
+    completion: .directory)
+  var keyDirectories: [String] = []
+
   func validate() throws {
     _ = try self.principalSelection()
     if self.keepsIncarnation, self.rootKey != nil { throw ValidationError("Give either --root-key or --apart.") }
@@ -134,6 +142,7 @@ struct Restore: AsyncParsableCommand {
       directory, rootKey: self.keepsIncarnation ? nil : self.rootKey ?? present, choice: try self.principalSelection(),
       place: place)
     restoration.skipsDamage = self.skipsDamage
+    restoration.keyDirectories = self.keyDirectories
     let result = try await restoration.run(backup: self.backup)
     Output.line(
       "restored \(result.process) from log entry \(result.backup.index): \(result.backup.recordCount) records; "
@@ -145,10 +154,12 @@ struct Restore: AsyncParsableCommand {
         "warning: the backup may be stale: its process could not catch up with a leader, so an earlier backup may have "
           + "more recent changes")
     }
+    for warning in result.keyWarnings { Output.line("warning: \(warning)") }
     self.printDamagedFiles(result.backup)
     if let losses = result.losses { self.printLosses(losses, generation: result.backup.generation) }
     Output.line("permissions and members of shared folders are those of the backup: repeat later changes")
     if result.backup.generation == 1 { Output.line("all links for outsiders have ended, if there were any") }
+    Output.line("sites that were delegated after the backup are missing, if there were any: see 'btnode help reattach'")
     self.printPrincipals(result)
     if let revived = result.recreatedProcess { try await self.printNextSteps(revived, result.process, directory) }
   }

@@ -43,6 +43,8 @@ extension Node {
     if let member { services += self.memberMaintenanceServices(member, server) }
     if let gateway = components.gateway {
       services.append(GatewayClusterWatch(components: gateway, end: context.end, logger: self.logger))
+      services.append(
+        SiteEntryRepair(scan: SiteEntryScan(gateway.filesystem.core), jobs: context.jobs, logger: self.logger))
     }
     services += [self.addressPublisher(server), self.outboundLinkService(server)]
     services.append(
@@ -142,6 +144,7 @@ extension Node {
     if let filesystem = member.filesystem {
       services += [
         MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger),
+        SiteEntryRepair(scan: SiteEntryScan(filesystem.core), jobs: jobs, logger: self.logger),
         BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks(jobs) },
         BackgroundJob(name: "RenewedCertificates") {
           await PeriodicJob.run(every: .seconds(1)) { _ in await filesystem.credentials.own.storeNotedRenewals() }
@@ -166,7 +169,7 @@ extension Node {
         own: context.identity.credential, pool: network.pool, dialer: member.dialer,
         knownProcesses: network.knownProcesses,
         replica: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
-        logger: self.logger),
+        isRetired: { [sectors = member.sectors] in sectors.isRetired }, jobs: context.jobs, logger: self.logger),
       ParentWatch(
         parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
         processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),

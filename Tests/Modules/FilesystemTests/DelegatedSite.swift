@@ -312,6 +312,8 @@ struct GatedVolume: Volume {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)
   }
+  func appliedTerm() async throws(SectorError) -> UInt64 { try await self.base.appliedTerm() }
+  func topLevelInodes() async throws(SectorError) -> [UInt64] { try await self.base.topLevelInodes() }
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.base.incarnationNumber() }
 
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel {

@@ -35,6 +35,7 @@ package final class Filesystem: Sendable {
   /// New inodes that are getting a name in a directory of another cluster, and known directories that other clusters
   /// serve.
   let pendingCrossClusterInodes = CrossClusterInodeTable()
+  let entryCopyState: EntryCopies.State = EntryCopies.State()
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
   let savesInProgress: SavesInProgress = SavesInProgress()
   private let combiner: CommitCombiner = CommitCombiner()
@@ -152,6 +153,12 @@ package final class Filesystem: Sendable {
   /// - Throws: `keyOutdated` when the inode's key was replaced after `state` was looked up.
   func newestVersion(_ state: InodeState) async throws(FilesystemError) -> InodeState.VerifiedVersion? {
     guard let record = try await self.newestRecord(state.fileID) else { return nil }
+    let cached: InodeRecord? =
+      state.fileID.generation == self.sectors.generation && self.member != nil ? nil : state.lastCachedVersion?.record
+    // Another cluster may have been restored, and then uses its versions again.
+    if let cached, cached.version >= record.version, cached.acceptanceDigest != record.acceptanceDigest {
+      state.clearCachedVersion()
+    }
     if let known = state.cachedVersion(at: record.version) {
       try self.requireCurrentKey(state, for: known.record)
       return known
@@ -159,6 +166,7 @@ package final class Filesystem: Sendable {
     try await self.verify(record)
     guard record.attributes.part.type == state.type else { throw .dataLoss(state.fileID, .record) }
     try self.requireCurrentKey(state, for: record)
+    try self.requireKeyOfSameHistory(state, for: record, after: cached)
     return self.inodes.update(state, to: record)
   }
 

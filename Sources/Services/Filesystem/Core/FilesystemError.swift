@@ -101,6 +101,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
     case entries
     /// The inode: a directory has an entry for it, but the inode does not exist.
     case missing
+    /// The key in the entry, after only one of two clusters was restored.
+    case key
   }
 
   /// Whether another change interfered while data was being read. The caller should read everything again.
@@ -253,6 +255,7 @@ extension FilesystemError.DamagedPart {
     case .record: ["part": "record"]
     case .entries: ["part": "entries"]
     case .missing: ["part": "inode"]
+    case .key: ["part": "key"]
     }
   }
 }

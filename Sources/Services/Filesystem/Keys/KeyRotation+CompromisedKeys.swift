@@ -109,8 +109,13 @@ extension KeyRotation {
     }
     guard let next = entry.nextKey else { return }
     let file = entry.fileID
+    let copies: EntryCopies = EntryCopies(core: self.core)
     let isPresent = try await Retry.onConflict { () throws(FilesystemError) -> Bool? in
       guard let record = try await self.core.newestRecord(file) else { return false }
+      guard record.accepts(present) || record.accepts(next) else {
+        try await copies.repairKey(of: file, unless: nil)
+        throw .keyOutdated(file)
+      }
       if record.content.part.keyEpoch == next.epoch { return true }
       try await self.core.verify(record)
       var edit = Edit(self.core, caller: .principal(self.core.identity.path))
@@ -118,6 +123,7 @@ extension KeyRotation {
       try await KeyEpochs.beginEpoch(
         of: file, from: present, to: next, keysOnly: keysOnly, keeping: { _ in true }, &edit)
       try await KeyEpochs.updateKeyInEntries(file, key: next, in: nil, &edit)
+      try await copies.replaceKey(of: file, from: present, to: next, &edit)
       return try await self.core.commit(&edit) == nil ? nil : true
     }
     guard isPresent else { return }

@@ -53,6 +53,8 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   let replica: ReplicaDriver
   let connections: ServedConnections
   let removal: OwnRemovalState
+  let isRetired: @Sendable () -> Bool
+  let jobs: JobMonitor
   let logger: Logger
 
   /// How often to check whether this process was removed. The check is cheap: with an open connection to a process
@@ -64,11 +66,18 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   private static let askedProcessesMax = 3
   /// The pause between two attempts at the same process, which may not know this one yet.
   private static let redialPause = Duration.milliseconds(100)
+  private static let remedy: String =
+    "stop it if it was removed, or see 'btnode help reattach' if the parent was restored"
 
   func run() async throws {
     try? await cancelWhenGracefulShutdown {
       while true {
         try await ProcessWideTimer.next(every: self.removal.isRemoved ? Self.intervalWhileRemoved : Self.interval)
+        await self.jobs.attempt("serving its directory") {
+          if self.removal.isRemoved, !self.isRetired() {
+            throw NodeError.restoreFailed("the parent cluster does not know this process; \(Self.remedy)")
+          }
+        }
         guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else {
           continue
         }
@@ -112,7 +121,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     self.removal.isRemoved = true
     self.logger.warning(
       "the parent cluster refuses this process: redirecting callers to the other processes of its directory",
-      metadata: ["process": "\(self.own.path)"])
+      metadata: ["process": "\(self.own.path)", "remedy": "\(Self.remedy)"])
     await LeadershipHandover.handOverLeadership(self.replica)
     // Keep the connections of processes, because members still need messages. Other callers will connect to another
     // process.

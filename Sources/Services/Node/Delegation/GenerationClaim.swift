@@ -132,7 +132,7 @@ struct GenerationClaim: Sendable {
     // If this fails, the server tries again and reports the error.
     let socket = try? await self.listen()
     do {
-      try await self.markServed(record, by: generation, in: volume)
+      try await Self.markServed(record, by: generation, in: volume, self.identity)
       try self.recordGeneration(generation)
     } catch {
       await socket?.close()
@@ -141,11 +141,33 @@ struct GenerationClaim: Sendable {
     return Outcome(generation: generation, socket: socket)
   }
 
+  /// Delegates the directory to its running cluster again, if the parent was restored to a time before the delegation.
+  static func reclaim(for cluster: SectorCluster, from parent: ParentCluster, _ identity: NodeDirectory.Identity)
+    async throws
+  {
+    let (record, own): (InodeRecord, Generation) = (try await parent.homeRecord(), cluster.generation)
+    // Check this after reading the record: a drain retires the cluster before it ends the delegation.
+    guard try await cluster.freezeState() == .open else { return }
+    if let served = record.attributes.part.servedByGeneration {
+      if served == own { return }
+      throw NodeError.restoreFailed("generation \(served) serves \(parent.home.path) instead of \(own); drain it first")
+    }
+    let request = Blocktree_V1_AllocateGenerationRequest.with {
+      $0.claim = Data((0..<16).map { _ in UInt8.random(in: .min ... .max) })
+      $0.formerGeneration = own.rawValue
+    }
+    _ = try await parent.rootVolume().cluster.call(.read) { call in
+      try await call.sectors.allocateGeneration(request, options: call.options).generation
+    }
+    try await self.markServed(record, by: own, in: parent.volume(), identity)
+  }
+
   /// Marks the directory as served by a generation. Throws `conflict` if the directory has changed since `record` was
   /// read.
-  private func markServed(_ record: InodeRecord, by generation: Generation, in volume: RemoteVolume) async throws {
-    let signer = RecordSigner(
-      key: self.identity.keys.signing, chainDigest: self.identity.credential.chainDigest)
+  private static func markServed(
+    _ record: InodeRecord, by generation: Generation, in volume: RemoteVolume, _ identity: NodeDirectory.Identity
+  ) async throws {
+    let signer = RecordSigner(key: identity.keys.signing, chainDigest: identity.credential.chainDigest)
     var attributes = record.attributes.part
     attributes.version = record.version.next
     attributes.servedByGeneration = generation
@@ -157,7 +179,7 @@ struct GenerationClaim: Sendable {
         fileID: record.fileID, version: record.version.next, content: record.content,
         attributes: try signer.sign(attributes), links: record.links, credential: record.credential)
     ]
-    _ = try await volume.perform(commit, by: self.identity.credential)
+    _ = try await volume.perform(commit, by: identity.credential)
   }
 
   private func recordGeneration(_ generation: Generation) throws {

@@ -27,6 +27,7 @@ struct ParentWatch: PeriodicService {
   private static let roundsPerProcessUpdate = 10
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
   private static let roundsPerParentCacheWrite = 5
+  private static let roundsPerReclaim: Int = 2
 
   mutating func runRound(_ round: Int) async {
     await self.filesystem?.core.refreshAncestorsIfUsed()
@@ -39,6 +40,14 @@ struct ParentWatch: PeriodicService {
       // The owners of the home and the root directory may operate the cluster.
       self.cluster.roles.noteHomeAttributes(from: self.ancestors)
       await self.jobs.attempt("creating the superblock") { try await self.createSuperblockIfMissing() }
+    }
+    if round % Self.roundsPerReclaim == 0 {
+      await self.jobs.attempt("reattaching the site") {
+        guard self.cluster.isLeading, !self.cluster.isRetired, let home = self.ancestors.records.first,
+          home.attributes.part.servedByGeneration != self.cluster.generation
+        else { return }
+        try await GenerationClaim.reclaim(for: self.cluster, from: self.parent, self.identity)
+      }
     }
     if round % Self.roundsPerParentCacheWrite == 0 {
       if let filesystem {

@@ -78,6 +78,7 @@ extension ClusterRestoration {
     for taken in [place, directory.profile] where OwnerOnlyFiles.exists(taken) {
       throw NodeError.restoreFailed("\(taken) exists; move it away first")
     }
+    let holders: [AgreementPrivateKey] = try self.suppliedKeys(besides: rootKeys)
     let temporary = place + ".restoring"
     OwnerOnlyFiles.removeTree(temporary)
     do {
@@ -90,9 +91,11 @@ extension ClusterRestoration {
       var former = FormerCredentials()
       let made = try await self.reissueLostCredentials(
         temporary, of: backup, by: root, rootKeys, in: directory, term: term, &former, at: now)
-      let (warrant, principals) = try await Self.makeSoleMember(
-        temporary, made.identity, term: term, known: nil, key: rootKeys.signing, &former, self.credentialValidityChoices
-      )
+      let keys = RestoredKeys(
+        process: made.identity.file, keys: made.identity.keys, holders: holders, home: .root, isOnNewMachine: true)
+      let (warrant, principals, keyWarnings) = try await Self.makeSoleMember(
+        temporary, made.identity, term: term, known: nil, key: rootKeys.signing, &former,
+        self.credentialValidityChoices, keys)
       try FormerCredentialListFile(path: directory.formerCredentials(generation: generation)).write(former)
       try Self.install(temporary, at: place) {
         try self.writeNodeFiles(made, backup, root, in: directory)
@@ -102,7 +105,7 @@ extension ClusterRestoration {
         incarnation: warrant?.incarnation,
         recreatedProcess: RecreatedProcess(
           listen: made.addresses.listen, address: made.addresses.advertised, owner: made.owner?.path,
-          hasFormerKeys: made.owner?.hasFormerKeys ?? false), losses: losses)
+          hasFormerKeys: made.owner?.hasFormerKeys ?? false), losses: losses, keyWarnings: keyWarnings)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
       throw Self.userFacingError(error, path, place)
@@ -222,9 +225,8 @@ extension ClusterRestoration {
   /// The owner from a profile that was not lost, if the backup knows that user. A profile that was named explicitly
   /// must match, because its user does not want new keys.
   private func ownerFromProfile(_ entry: CredentialEntry, _ root: CertificateAuthority) throws -> Owner? {
-    let beside = self.rootKeyPath.map { "\(OwnerOnlyFiles.split($0).parent)/profile" }
     let named = try self.processSettings.ownerProfile.map { try Profile(contentsOf: $0) }
-    guard let profile = named ?? beside.flatMap({ try? Profile(contentsOf: $0) }),
+    guard let profile = named ?? self.profileBesideRootKey.flatMap({ try? Profile(contentsOf: $0) }),
       profile.root.verifyingKey == root.root.verifyingKey, let caller = profile.caller,
       caller.credential.path == entry.path, caller.credential.keyID == entry.credential.claims.keyID
     else {

@@ -36,6 +36,8 @@ package struct ClusterRestoration: Sendable {
   let processSettings: RecreatedProcessSettings
   /// Whether to restore the intact files of a damaged backup, instead of failing.
   package var skipsDamage: Bool = false
+  /// Profiles and directories of processes, whose keys may open cut-off directories.
+  package var keyDirectories: [String] = []
 
   /// Decisions of people about credentials in the backup.
   package struct CredentialValidityChoices: Sendable {
@@ -81,6 +83,8 @@ package struct ClusterRestoration: Sendable {
     package let recreatedProcess: RecreatedProcess?
     /// Nil unless damage was to be skipped.
     package let losses: RestoreLosses?
+    /// For people: the files whose keys the process did not get, and the remedies.
+    package let keyWarnings: [String]
   }
 
   /// Added to the term of the backup. The terms of the former members cannot have grown by this much since then.
@@ -112,6 +116,7 @@ package struct ClusterRestoration: Sendable {
     let warrants = RecoveryWarrantFile(
       path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
     let rootKeys = try self.rootKeys()
+    let holders: [AgreementPrivateKey] = try self.suppliedKeys(besides: rootKeys)
     let temporary = place + ".restoring"
     OwnerOnlyFiles.removeTree(temporary)
     do {
@@ -120,15 +125,19 @@ package struct ClusterRestoration: Sendable {
       }
       let losses: RestoreLosses? = try await salvage?.losses(
         of: backup, BackupReaderKeys(root: identity.root, agreement: (rootKeys ?? identity.keys).agreement))
+      var hasNewKeys: Bool = false
       if rootKeys != nil, generation != Generation.root.rawValue {
-        try await self.copyOwnCredential(to: temporary, term: term)
+        hasNewKeys = try await self.copyOwnCredential(to: temporary, term: term)
       }
+      let keys = RestoredKeys(
+        process: identity.file, keys: identity.keys, holders: holders, home: try self.home(of: identity),
+        isOnNewMachine: hasNewKeys)
       let file = FormerCredentialListFile(path: self.directory.formerCredentials(generation: generation))
       let hasFormerCredentialList = OwnerOnlyFiles.exists(file.path)
       var former = try file.read()
-      let (warrant, principals) = try await Self.makeSoleMember(
+      let (warrant, principals, keyWarnings) = try await Self.makeSoleMember(
         temporary, identity, term: term, known: try warrants.read(), key: rootKeys?.signing, &former,
-        self.credentialValidityChoices)
+        self.credentialValidityChoices, keys)
       // Without a list, do not begin one: the next restore would take it for complete. The store has these credentials.
       if hasFormerCredentialList { try file.write(former) }
       try Self.install(temporary, at: place) {
@@ -138,7 +147,7 @@ package struct ClusterRestoration: Sendable {
       return Result(
         backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList,
         process: identity.credential.path,
-        incarnation: warrant?.incarnation, recreatedProcess: nil, losses: losses)
+        incarnation: warrant?.incarnation, recreatedProcess: nil, losses: losses, keyWarnings: keyWarnings)
     } catch {
       OwnerOnlyFiles.removeTree(temporary)
       throw Self.userFacingError(error, path, place)
@@ -156,12 +165,18 @@ package struct ClusterRestoration: Sendable {
   }
 
   /// Adds a credential that this node got after the backup to the store of a delegated directory's cluster.
-  private func copyOwnCredential(to place: String, term: UInt64) async throws {
+  ///
+  /// - Returns: whether the store knew the process with other keys.
+  func copyOwnCredential(to place: String, term: UInt64) async throws -> Bool {
     let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(self.directory.credential))
     let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
     do {
+      let known: CredentialEntry? = try await store.runOnReaderThread { () throws(StoreError) in
+        try UnservedStore.credentials(of: store).entry(credential.claims.domainPath.path)
+      }
       _ = try await UnservedStore.replaceCredentialCopy(of: credential, in: store, term: term)
       try await store.close()
+      return known?.credential.claims.keyID != credential.claims.keyID
     } catch {
       store.stopWithoutCheckpoint()
       throw error
@@ -189,7 +204,7 @@ package struct ClusterRestoration: Sendable {
 
   /// Stores the generation in `node.json`. After a crash just before, the node gets the generation from the parent
   /// cluster.
-  private func saveGenerationNumber(_ generation: UInt64) throws {
+  func saveGenerationNumber(_ generation: UInt64) throws {
     try StoredNodeState.update(in: self.directory) { storedState in
       guard storedState.generation != generation, generation != 1 else { return }
       (storedState.generation, storedState.claimedGeneration) = (generation, nil)
@@ -201,6 +216,49 @@ package struct ClusterRestoration: Sendable {
     do { return try KeyFile.load(from: rootKeyPath, orOf: self.processSettings.sudoUserID) } catch {
       throw .keyFile(rootKeyPath, error)
     }
+  }
+
+  /// The root key, the owner's key if its profile is there, and the keys that the operator has named.
+  func suppliedKeys(besides rootKeys: PrincipalKeys?) throws -> [AgreementPrivateKey] {
+    func keys(in directory: String) throws(NodeError) -> PrincipalKeys {
+      let path: String = NodeDirectory(directory).key
+      do { return try KeyFile.load(from: path, orOf: self.processSettings.sudoUserID) } catch {
+        throw .keyFile(path, error)
+      }
+    }
+    let owner: PrincipalKeys? = (self.processSettings.ownerProfile ?? self.profileBesideRootKey).flatMap {
+      try? keys(in: $0)
+    }
+    let named: [PrincipalKeys] = try self.keyDirectories.map { try keys(in: $0) }
+    return ([rootKeys, owner].compactMap(\.self) + named).map(\.agreement)
+  }
+
+  var profileBesideRootKey: String? { self.rootKeyPath.map { "\(OwnerOnlyFiles.split($0).parent)/profile" } }
+
+  private func home(of identity: NodeDirectory.Identity) throws -> ClusterHome {
+    let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
+    return try DelegatedHome(state, of: identity.credential.path)?.clusterHome ?? .root
+  }
+
+  /// The term with which a new history begins. Raft takes entries with the same index and term for the same entry. So a
+  /// random term keeps two restores of one backup apart.
+  static func firstTerm(after former: UInt64, of path: String) throws(NodeError) -> UInt64 {
+    guard former <= Self.termMax - 2 * Self.termGap else { throw .restoreFailed("\(path) has a term that is too high") }
+    return former + Self.termGap + .random(in: 0..<Self.termGap)
+  }
+
+  private static func warnings(_ report: RestoredKeys.Report) -> [String] {
+    var warnings: [String] = report.closedDirectories.map { directory in
+      let holders: String = directory.holders.map(\.description).joined(separator: ", ")
+      return "the cut-off directory \(directory.id) stays closed; restore again with --key-from and the former profile "
+        + "or directory of one of these: \(holders)"
+    }
+    if report.dependentCount > 0 {
+      warnings.append(
+        "only the parent cluster has the names and keys of \(report.dependentCount) of the files at the top level; "
+          + "'btrpc doctor' will tell whether they still fit")
+    }
+    return warnings
   }
 
   /// Imports the whole file. Returns the term with which the new cluster begins.
@@ -217,12 +275,7 @@ package struct ClusterRestoration: Sendable {
         "\(path) is a backup of generation \(header.generation), but this node has generation \(generation)")
     }
     // The header is only checked at the end of the file. If it is damaged, it can contain any term.
-    guard header.term <= Self.termMax - 2 * Self.termGap else {
-      throw NodeError.restoreFailed("\(path) has a term that is too high")
-    }
-    // Raft takes entries with the same index and term for the same entry. So a random term keeps two restores of one
-    // backup apart.
-    let term = header.term + Self.termGap + .random(in: 0..<Self.termGap)
+    let term: UInt64 = try Self.firstTerm(after: header.term, of: path)
     let configuration = StoreConfiguration(generation: generation, sectorSize: Int(header.sectorSize))
     let snapshot = try StoreFromSnapshotBuilder.beginOrResume(
       at: directory, configuration, index: LogIndex(header.index), term: header.term)
@@ -268,8 +321,8 @@ package struct ClusterRestoration: Sendable {
   ///   the principals of the backup.
   static func makeSoleMember(
     _ directory: String, _ identity: NodeDirectory.Identity, term: UInt64, known: RecoveryWarrant?, key: SigningKey?,
-    _ former: inout FormerCredentials, _ choice: CredentialValidityChoices
-  ) async throws -> (warrant: RecoveryWarrant?, principals: [PrincipalInBackup]) {
+    _ former: inout FormerCredentials, _ choice: CredentialValidityChoices, _ keys: RestoredKeys
+  ) async throws -> (warrant: RecoveryWarrant?, principals: [PrincipalInBackup], keyWarnings: [String]) {
     let credential = identity.credential
     let store = try await LocalFile.onThread { try SectorStore.open(at: directory) }
     do {
@@ -306,11 +359,12 @@ package struct ClusterRestoration: Sendable {
       }
       try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)
+      let report: RestoredKeys.Report = try await keys.apply(to: store, term: term, at: WallClock.nanoseconds())
       try await UnservedStore.skipLostNumbers(in: store, term: term)
       try await store.checkpoint()
       try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())
       try await store.close()
-      return (warrant, principals)
+      return (warrant, principals, Self.warnings(report))
     } catch {
       store.stopWithoutCheckpoint()
       throw error

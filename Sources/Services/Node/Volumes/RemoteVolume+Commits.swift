@@ -163,6 +163,15 @@ extension RemoteVolume {
       diskFreeBytes: status.diskBytesFree, inodes: status.inodes)
   }
 
+  func appliedTerm() async throws(SectorError) -> UInt64 { try await self.status().appliedTerm }
+
+  func topLevelInodes() async throws(SectorError) -> [UInt64] {
+    let request = Blocktree_V1_SectorServiceStatusRequest.with { $0.withTopLevel = true }
+    return try await self.cluster.call(.read, byteCount: Self.readByteCountMax) { call in
+      try await call.sectors.status(request, options: call.options).topLevel
+    }
+  }
+
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.status().incarnation }
 
   func status() async throws(SectorError) -> Blocktree_V1_SectorServiceStatusResponse {

@@ -23,6 +23,12 @@ package struct SectorStatus: Hashable, Sendable {
 }
 
 extension SectorCluster {
+  /// The inodes without a directory in this generation. Reads all records.
+  package func topLevelInodes() async throws(SectorError) -> [UInt64] {
+    try await self.waitUntilCurrent()
+    return try await self.log.readFromDisk { store throws(StoreError) in try store.inodes(.withoutParents) }
+  }
+
   package func status() -> SectorStatus {
     let status = self.store.status()
     let (nextInode, inodeCount) = self.inodeCounts

@@ -13,16 +13,20 @@ package struct GenerationRegistry: Sendable {
   /// Allocates a generation for a process. Returns the same one for the same claim. Durable on return. Call this only
   /// for processes with the sector service, see ``CallerRoles/hostsSectorsAnywhere(_:)``.
   ///
-  /// - Parameter claim: 16 bytes.
+  /// - Parameters:
+  ///   - claim: 16 bytes.
+  ///   - former: the generation that the process stores, if a restore has made this cluster forget it.
   /// - Throws: `wrongGeneration` unless this is the root directory's cluster; `limitReached`.
-  package func allocateGeneration(claim: [UInt8], for process: TreePath) async throws(SectorError) -> Generation {
+  package func allocateGeneration(claim: [UInt8], for process: TreePath, former: Generation? = nil)
+    async throws(SectorError) -> Generation
+  {
     guard self.log.generation == .root else { throw .wrongGeneration(.root) }
     guard claim.count == SectorLimits.generationClaimByteCount else { throw .invalid(field: "claim") }
     let term = try await self.log.requireLeadingTerm()
     let key = Self.generationClaimDigest(claim, process)
     // Use a single lock, so that the numbers follow the order of the log.
     let allocation = try self.state.withLock(in: term) { allocator, _ throws(SectorError) in
-      try self.claimGeneration(key, process, term, &allocator)
+      try self.claimGeneration(key, process, former, term, &allocator)
     }
     switch allocation {
     case .stored(let generation): return generation
@@ -45,26 +49,35 @@ package struct GenerationRegistry: Sendable {
   }
 
   private func claimGeneration(
-    _ key: Digest32, _ process: TreePath, _ term: UInt64, _ allocator: inout GenerationAllocator
+    _ key: Digest32, _ process: TreePath, _ former: Generation?, _ term: UInt64, _ allocator: inout GenerationAllocator
   ) throws(SectorError) -> GenerationAllocation {
     if let claimed = allocator.pendingAllocations[key] { return .pending(claimed) }
     let stored = try self.log.translating(self.log.store.storedNumber(Self.generationClaimFactKey(key)))
     let known = try self.log.translating(self.log.store.storedNumber(Self.generationCountFactKey(process))) ?? 0
     let count = allocator.generationCounts[process] ?? known
     if let stored { return .stored(Generation(stored)) }
+    if let former {
+      let claimant: [UInt8]? = try self.log.fact(Self.generationClaimantFactKey(former))
+      if claimant == process.bytes { return .stored(former) }
+      guard former > .root, former.rawValue < allocator.nextGeneration + Self.forgottenGenerationsMax,
+        (try? TreePath(parsing: claimant ?? process.bytes))?.parent == process.parent,
+        !allocator.pendingAllocations.values.contains(where: { $0.generation == former })
+      else { throw .generationUnknown(former) }
+    }
     guard count < SectorLimits.generationsPerProcessMax else {
       throw .limitReached("generations", limit: Int(SectorLimits.generationsPerProcessMax))
     }
-    let generation = allocator.nextGeneration
+    let generation: UInt64 = former?.rawValue ?? allocator.nextGeneration
+    let next: UInt64 = max(allocator.nextGeneration, generation + 1)
     let facts: [Change.Fact] = [
-      Change.Fact(Self.nextGenerationFactKey, number: generation + 1),
+      Change.Fact(Self.nextGenerationFactKey, number: next),
       Change.Fact(Self.generationClaimFactKey(key), number: generation),
       Change.Fact(Self.generationCountFactKey(process), number: count + 1),
       .init(key: Self.generationClaimantFactKey(Generation(generation)), value: process.bytes),
     ]
     let pending = try self.log.propose(Change(facts: facts), in: term)
     let claimed = GenerationAllocator.PendingAllocation(generation: Generation(generation), pending: pending)
-    allocator.nextGeneration = generation + 1
+    allocator.nextGeneration = next
     allocator.generationCounts[process] = count + 1
     allocator.pendingAllocations[key] = claimed
     return .pending(claimed)
@@ -91,6 +104,8 @@ package struct GenerationRegistry: Sendable {
     max(try store.storedNumber(self.nextGenerationFactKey) ?? 0, Generation.root.rawValue + 1)
   }
 
+  /// How far a forgotten generation can be above the next one. Each restore skips some thousands.
+  private static let forgottenGenerationsMax: UInt64 = 1_000_000
   static let nextGenerationFactKey = "superblock.next-generation"
 
   /// The key of the fact that stores the generation allocated for a claim.

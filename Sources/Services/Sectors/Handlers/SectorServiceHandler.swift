@@ -102,7 +102,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     guard self.cluster.generation == .root else { throw SectorError.wrongGeneration(.root) }
     guard self.cluster.roles.hostsSectorsAnywhere(caller) else { throw SectorError.permissionDenied }
     let generation = try await self.cluster.generations.allocateGeneration(
-      claim: Array(request.claim), for: caller.path)
+      claim: Array(request.claim), for: caller.path,
+      former: request.formerGeneration == 0 ? nil : Generation(request.formerGeneration))
     return .with { $0.generation = generation.rawValue }
   }
 
@@ -266,6 +267,10 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     let caller = try self.cluster.roles.caller(context)
     let cluster = self.cluster
     let limits: [QuotaSetting]? = request.withLimits ? try await cluster.quotas.quotaSettings(for: caller) : nil
+    if request.withTopLevel, !cluster.roles.isClusterWideFilesystemService(caller) {
+      throw SectorError.permissionDenied
+    }
+    let topLevel: [UInt64] = request.withTopLevel ? try await cluster.topLevelInodes() : []
     let status = cluster.status()
     return .with {
       $0.generation = cluster.generation.rawValue
@@ -282,6 +287,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.formatLevel = cluster.formatLevel.rawValue
       $0.limits = limits?.map(\.message) ?? []
       $0.listsLimits = limits != nil
+      $0.appliedTerm = cluster.store.status().appliedTerm
+      $0.topLevel = topLevel
       $0.allowsSharing = cluster.sharing.allowsSharing
       $0.incarnation = cluster.incarnation.number.rawValue
     }

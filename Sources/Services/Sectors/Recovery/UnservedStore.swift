@@ -8,6 +8,16 @@ package import Trust
 /// restored store may be lost. Then no principal can replace a credential through the service. So before the store is
 /// served, it gets credential files that the root principal has certified.
 package enum UnservedStore {
+  /// The highest number that an inode of the store can have.
+  package static func lastInode(of store: SectorStore) throws(StoreError) -> UInt64 {
+    try ClusterLog.inodeCounts(store).nextInode - 1
+  }
+
+  /// Records another id for the cluster's directory. The caller must make a checkpoint afterwards.
+  package static func setHome(_ home: ClusterHome, of store: SectorStore, term: UInt64) async throws(StoreError) {
+    try await self.write([home.fact], to: store, term: term)
+  }
+
   /// The newest record of an inode in a store that is not being served; nil if the inode does not exist. Blocks.
   package static func record(_ file: FileID, in store: SectorStore) throws(StoreError) -> InodeRecord? {
     guard let stored = try store.record(file.inode.rawValue) else { return nil }

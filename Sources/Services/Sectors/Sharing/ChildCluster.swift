@@ -11,6 +11,10 @@ package struct ChildCluster: Hashable, Sendable {
   package let path: TreePath
   package let directory: FileID
 
+  package static func all(below cluster: SectorCluster) async throws(SectorError) -> [ChildCluster] {
+    try await self.all(cluster.log, cluster.credentials)
+  }
+
   /// The clusters of the directories that a cluster stores, sorted by path.
   static func all(_ log: ClusterLog, _ credentials: CredentialIndex) async throws(SectorError) -> [ChildCluster] {
     var children: [ChildCluster] = []

@@ -87,6 +87,7 @@ package struct Diagnosis: Sendable {
       ("upgrades.md#format-levels", facts.outdatedProcesses.map(\.finding)),
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
+      ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
       ("operating.md#renew-certificates", self.certificates(facts)),
       ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),

@@ -58,7 +58,8 @@ package struct DomainExamination: Sendable {
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known = await self.examine(Self.startingPoints(self.client.profile))
-    let (found, isComplete, dnsProblem) = await looked
+    let (found, isComplete, dnsProblem, keyless) = await looked
+    facts.keylessDirectories = keyless
     var processes = Self.updatedFromCredentials(known, found)
     processes += await self.examine(found.filter { !Self.contains(processes, $0) })
     // Members know each other, even if they have no leader and the directory cannot be read.
@@ -202,21 +203,25 @@ package struct DomainExamination: Sendable {
     var dnsProblem: String?
     /// Whether a part could not be read, although it is not closed to the caller.
     var hasGap: Bool = false
+    var keyless: [KeylessDirectory] = []
   }
 
   /// Searches directories in breadth-first order, and finds the processes of each that may have some.
-  private func lookForProcesses() async -> (processes: [QueryTarget], isComplete: Bool, dnsProblem: String?) {
+  private func lookForProcesses() async -> (
+    processes: [QueryTarget], isComplete: Bool, dnsProblem: String?, keyless: [KeylessDirectory]
+  ) {
     let end = ContinuousClock.now + Self.searchTimeout
     var all = DirectorySearchResult()
     let walk = try? await TreeWalk.run(from: self.start, directoryCountMax: Self.directoryCountMax) {
       await self.searchDirectory(into: $0, isFirst: $0 == self.start)
     } continues: { looked in
       all.processes += looked.processes
+      all.keyless += looked.keyless
       all.hasGap = all.hasGap || looked.hasGap
       all.dnsProblem = all.dnsProblem ?? looked.dnsProblem
       return all.processes.count < Self.processCountMax && ContinuousClock.now < end
     }
-    return (all.processes, walk?.isComplete == true && !all.hasGap, all.dnsProblem)
+    return (all.processes, walk?.isComplete == true && !all.hasGap, all.dnsProblem, all.keyless)
   }
 
   private func searchDirectory(into directory: RemotePath, isFirst: Bool) async -> (DirectorySearchResult, [RemotePath])
@@ -234,6 +239,7 @@ package struct DomainExamination: Sendable {
     } catch {
       looked.hasGap = LookupFailure(error) == .unknown
       let error = error as? BlocktreeError
+      if let keyless = await KeylessDirectory(directory.text, after: error, self.client) { looked.keyless = [keyless] }
       if error?.metadata["dns"] != nil { looked.dnsProblem = error?.message }
       // If the directory's own processes do not answer, those of its parent cluster know them.
       if error?.code == .unavailable || error?.code == .deadlineExceeded { mayHaveProcesses = true }

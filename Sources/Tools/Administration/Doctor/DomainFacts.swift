@@ -85,6 +85,7 @@ package struct DomainFacts: Sendable {
   package var isOpenToAnonymous: Bool = false
   package var staleAddresses: [StaleAddress] = []
   package var outdatedProcesses: [OutdatedProcess] = []
+  var keylessDirectories: [KeylessDirectory] = []
 
   package init(now: Timestamp, release: String, processes: [Process]) {
     self.now = now

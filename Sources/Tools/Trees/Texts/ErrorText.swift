@@ -128,6 +128,8 @@ package enum ErrorText {
     case .busy: "the process is busy; try again"
     case .dataLoss where error.metadata["backup"] != nil:
       "it is damaged in the backup (\(self.details(error))); choose another one with --at or --id"
+    case .dataLoss where error.metadata["part"] == "key":
+      "its key does not fit, because only the site or its parent was restored; see 'btrpc doctor'"
     case .dataLoss: "the stored data is damaged (\(self.details(error))); restore it from a copy"
     case .peerUnreachable where error.metadata["dns"] != nil: error.message
     case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc process list' shows all processes"

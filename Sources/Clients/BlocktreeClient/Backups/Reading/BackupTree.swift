@@ -33,6 +33,8 @@ package final class BackupTree: Sendable {
     var records: [FileID: InodeRecord] = [:]
     var names: [FileID: [PathComponent: Inodes.DirectoryEntry]] = [:]
     var nameCount = 0
+    /// The names at the top level of each site, according to its own backup.
+    var siteNames: [UInt64: [PathComponent: Inodes.DirectoryEntry]] = [:]
     /// The files and directories at which searches began. The caller has their keys.
     var starts: [FoundFile] = []
   }
@@ -113,9 +115,8 @@ package final class BackupTree: Sendable {
 
   /// The content of a file, which is read and decrypted in parts.
   func content(of found: FoundFile) throws -> SealedContent {
-    let epoch = found.record.content.part.keyEpoch
     let keys = found.keys + [self.keyFromReadcap(of: found.record)].compactMap(\.self)
-    guard let key = keys.first(where: { $0.epoch == epoch }) else {
+    guard let key = keys.first(where: found.record.accepts) ?? self.copiedEntry(of: found.record)?.key else {
       throw Self.error(
         .noKey,
         keys.isEmpty
@@ -123,6 +124,10 @@ package final class BackupTree: Sendable {
           : "your key for \(found.path) is older or newer than the backup", found.path)
     }
     return try SealedContent(found.record, key: key, try self.storage(of: found.file.generation))
+  }
+
+  private func copiedEntry(of record: InodeRecord) -> Inodes.DirectoryEntry? {
+    record.copiedEntry(for: self.keys.agreement, in: self.keys.root.domain)
   }
 
   func keyFromReadcap(of record: InodeRecord) -> FileKey? {
@@ -221,15 +226,41 @@ package final class BackupTree: Sendable {
     guard directory.record.content.part.size > Self.cacheableDirectoryByteCountMax else {
       return try await self.names(in: directory)[name]
     }
+    if let copied = try await self.siteNames(in: directory)[name] { return copied }
     var content = try self.content(of: directory)
     return try await content.entry(name)
+  }
+
+  /// The entries of a delegated directory that its site's backup has copied. The parent's backup is from another time.
+  private func siteNames(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {
+    guard let site = directory.record.attributes.part.servedByGeneration?.rawValue, self.choice.backup(of: site) != nil
+    else { return [:] }
+    if let known = self.state.withLock({ $0.siteNames[site] }) { return known }
+    var names: [PathComponent: Inodes.DirectoryEntry] = [:]
+    do {
+      try await self.storage(of: site).finder.forEachRecord { item in
+        guard let record = BackupStorage.record(in: item), record.entryCopy != nil,
+          record.fileID.generation.rawValue == site,
+          let entry = self.copiedEntry(of: try await self.record(of: FileID(record.fileID), at: directory.path))
+        else { return }
+        names[entry.name] = entry
+      }
+    } catch let error as BlocktreeError where error.isBackupDamage {
+      // The parent's names still lead to the intact files.
+    }
+    let found = names
+    self.state.withLock { $0.siteNames[site] = found }
+    return names
   }
 
   private func names(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {
     if let known = self.state.withLock({ $0.names[directory.file] }) { return known }
     var content = try self.content(of: directory)
-    var names: [PathComponent: Inodes.DirectoryEntry] = [:]
-    for entry in try await content.entries() { names[entry.name] = entry }
+    var names: [PathComponent: Inodes.DirectoryEntry] = try await self.siteNames(in: directory)
+    let copied: Set<Inodes.FileID> = Set(names.values.map(\.fileID))
+    for entry in try await content.entries() where names[entry.name] == nil && !copied.contains(entry.fileID) {
+      names[entry.name] = entry
+    }
     let found = names
     if content.size <= Self.cacheableDirectoryByteCountMax {
       self.state.withLock { state in

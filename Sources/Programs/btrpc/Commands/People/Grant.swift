@@ -189,6 +189,11 @@ struct Revoke: ClientCommand {
     let path = self.path.text
     guard let principal else {
       let info = try await Self.explainingLastKeyRefusal(path) { try await client.setCutOff(path, true) }
+      if !info.readcaps.contains(client.profile.path ?? "") {
+        CommandOutput.printNote(
+          "neither your profile nor the root key opens its backups; keep a holder's keys, or use 'btrpc grant --key'",
+          about: path)
+      }
       if self.options.json { try JSONOutput.print(ChangedFileJSON(file: FileJSON(path: path, info: info))) }
       return
     }

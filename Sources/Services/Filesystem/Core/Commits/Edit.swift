@@ -89,6 +89,8 @@ struct Edit: Sendable {
   private var callers: Set<CallerIdentity> = []
   private(set) var drafts: [FileID: RecordDraft] = [:]
   private(set) var directories: [FileID: OpenDirectory] = [:]
+  /// The entries that this edit has written for inodes of another generation.
+  private(set) var crossingEntries: [FileID: DirectoryEntry] = [:]
   /// Records of inodes other than open directories, as first read.
   private var recordsRead: [FileID: InodeRecord] = [:]
   /// Inodes that the edit does not change, but whose versions are conditions of the commit.
@@ -219,6 +221,7 @@ struct Edit: Sendable {
 
   /// Adds an entry. The caller must check before that the directory has no entry of that name.
   mutating func insertUnchecked(_ entry: DirectoryEntry, in directory: InodeState) async throws(FilesystemError) {
+    if entry.fileID.generation != directory.fileID.generation { self.crossingEntries[entry.fileID] = entry }
     try await self.changeEntries(
       of: directory, list: { $0.insertUnchecked(entry) },
       tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
@@ -230,8 +233,22 @@ struct Edit: Sendable {
 
   /// Replaces the entry of the same name.
   mutating func update(_ entry: DirectoryEntry, in directory: InodeState) async throws(FilesystemError) {
+    if entry.fileID.generation != directory.fileID.generation { self.crossingEntries[entry.fileID] = entry }
     try await self.changeEntries(
       of: directory, list: { $0.update(entry) }, tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
+  }
+
+  /// Replaces existing entries by one entry, and changes no inode.
+  mutating func replaceEntries(_ names: Set<PathComponent>, by entry: DirectoryEntry, in directory: InodeState)
+    async throws(FilesystemError)
+  {
+    for name in names.sorted() {
+      try await self.changeEntries(
+        of: directory, list: { $0.remove(name) }, tree: { tree throws(DirectoryTreeError) in try tree.remove(name) })
+    }
+    try await self.changeEntries(
+      of: directory, list: { $0.insertUnchecked(entry) },
+      tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
   }
 
   mutating func removeEntry(_ name: PathComponent, in directory: InodeState) async throws(FilesystemError) {

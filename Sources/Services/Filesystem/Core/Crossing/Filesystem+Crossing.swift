@@ -10,7 +10,8 @@ internal import Trust
 //   1. In the generation of the inodes: mark each inode that gains or loses a name, with the directory and the
 //      operation. This also stores new inodes, without a name.
 //   2. In the generation of the directory: change the entries. This makes the change visible to everyone.
-//   3. In the generation of the inodes: remove the marks, update the links, and delete inodes without names.
+//   3. In the generation of the inodes: remove the marks, update the links and the copies of the entries, and delete
+//      inodes without names.
 //
 // An inode is stored before its entry and deleted after it. So after a crash, each entry still leads to an existing
 // inode, and only marks are left over. `reconcileMark` then updates the marked inodes to match the directory.
@@ -32,7 +33,18 @@ extension Filesystem {
     // The change is visible now. If the rest fails, a process that finds the marks completes it.
     for file in marked.keys { self.pendingCrossClusterInodes.removeInodeAwaitingName(file) }
     let state = own.directories[directory]?.state
-    let finished = await self.removeMarks(parted.others, marked, in: state)
+    var drafts: [Edit.RecordDraft] = parted.others
+    for (index, draft) in parted.others.enumerated() where !draft.isRemoved {
+      guard var links = draft.currentLinks, let record = marked[draft.fileID] else { continue }
+      if !links.parents.contains(directory) {
+        links.entryCopy = nil
+      } else if own.crossingEntries[draft.fileID] != nil || draft.old?.links.part.pending != nil {
+        links.entryCopy = await EntryCopies(core: self).copy(
+          of: own.crossingEntries[draft.fileID], for: record, in: records[directory])
+      }
+      drafts[index].links = links
+    }
+    let finished = await self.removeMarks(drafts, marked, in: state)
     records.merge(marked) { first, _ in first }
     records.merge(finished) { _, second in second }
     return records
@@ -207,6 +219,7 @@ extension Filesystem {
     links.actingFor = nil
     if names.contains(where: { !$0.name.isInTrash }) { links.isFrozen = false }
     if links.count > 0 {
+      links.entryCopy = await EntryCopies(core: self).copy(of: names.first, for: record, in: known.record)
       guard try await self.makeStaleCommitsFail(directory, at: known.record.version) else { return .conflict }
       let updated = try await self.commit([Edit.RecordDraft(record).changing(links, actingFor: nil)])
       return updated == nil ? .conflict : .done

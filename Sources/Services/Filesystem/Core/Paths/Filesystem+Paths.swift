@@ -485,6 +485,7 @@ extension Filesystem {
       do throws(FilesystemError) { return try await body() } catch {
         guard case .keyOutdated(let file) = error else { throw error }
         self.names.forget(file)
+        try await EntryCopies(core: self).repairKey(of: file, unless: self.inodes.key(of: file))
         return nil
       }
     }

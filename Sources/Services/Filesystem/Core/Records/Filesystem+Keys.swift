@@ -34,6 +34,9 @@ final class KeysFromReadcaps: Sendable {
 
   subscript(file: FileID) -> FileKey? { self.keys.withLock { $0[file] } }
 
+  /// Sets the key of the home. Its epoch falls if the parent cluster was restored.
+  func setHomeKey(_ key: FileKey) { self.keys.withLock { $0[self.home] = key } }
+
   func note(_ key: FileKey, of file: FileID) {
     self.keys.withLock { keys in
       if let known = keys[file], known.epoch > key.epoch { return }
@@ -87,9 +90,25 @@ extension Filesystem {
     guard let key = state.key, key.epoch != record.content.part.keyEpoch else { return }
     if state.fileID == self.home.fileID {
       guard let new = self.openReadcap(of: record) else { throw .noKey(state.fileID) }
-      self.keysFromReadcaps.note(new, of: state.fileID)
+      self.keysFromReadcaps.setHomeKey(new)
     }
     throw .keyOutdated(state.fileID)
+  }
+
+  /// Throws `keyOutdated` if a state's key has the right epoch, but a restore has led to another key for that epoch.
+  ///
+  /// - Parameter checked: a record for which the key was right.
+  func requireKeyOfSameHistory(_ state: InodeState, for record: InodeRecord, after checked: InodeRecord?)
+    throws(FilesystemError)
+  {
+    guard let key = state.key else { return }
+    if state.fileID == self.home.fileID, !self.home.path.isRoot, checked?.attributes != record.attributes,
+      let present = self.openReadcap(of: record), present != key
+    {
+      self.keysFromReadcaps.setHomeKey(present)
+      throw .keyOutdated(state.fileID)
+    }
+    guard record.accepts(key) else { throw .keyOutdated(state.fileID) }
   }
 
   /// Seals a new key to the principals of existing readcaps. Leaves out principals whose key-agreement key is unknown.

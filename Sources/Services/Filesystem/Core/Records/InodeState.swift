@@ -74,7 +74,7 @@ final class InodeState: Sendable {
   /// would read the whole directory again.
   func setPendingContents(_ contents: PendingContents?) { self.pendingContents.withLock { $0 = contents } }
 
-  fileprivate func clearCachedVersion() { self.cached.withLock { $0 = nil } }
+  func clearCachedVersion() { self.cached.withLock { $0 = nil } }
 }
 
 /// A cache of inodes with a memory limit. It drops the least recently used ones first.

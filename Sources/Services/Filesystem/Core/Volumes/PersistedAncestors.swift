@@ -185,13 +185,11 @@ extension Filesystem {
     guard part.directoryFormat <= DirectoryTree.format else {
       throw .newerFormat(file, format: part.directoryFormat)
     }
-    var key = self.homeDirectory.key
-    if key?.epoch != part.keyEpoch {
-      // The home has got a new key since this process joined.
-      key = self.openReadcap(of: copy.home)
-      if let key { self.keysFromReadcaps.note(key, of: file) }
-    }
-    guard let key, part.size <= UInt64(PersistedAncestors.homeContentByteCountMax) else { throw .noKey(file) }
+    // The home may have got another key since this process joined.
+    guard let key = self.openReadcap(of: copy.home) ?? self.homeDirectory.key, key.epoch == part.keyEpoch,
+      part.size <= UInt64(PersistedAncestors.homeContentByteCountMax)
+    else { throw .noKey(file) }
+    self.keysFromReadcaps.note(key, of: file)
     var list = DirectoryList(sectorSize: part.sectorSize)
     var tree: DirectoryTree?
     do {

@@ -78,6 +78,10 @@ package protocol Volume: Sendable {
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel
   /// The number of the cluster's incarnation, which grows with each recovery and restore; 0 if it is unknown.
   func incarnationNumber() async throws(SectorError) -> UInt64
+  /// The term of the last log entry that the answering member has applied. Each restore changes it. 0 if it is unknown.
+  func appliedTerm() async throws(SectorError) -> UInt64
+  /// The inodes without a directory in this generation. The cluster reads all its records for this.
+  func topLevelInodes() async throws(SectorError) -> [UInt64]
   /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
   /// may have limits, but runs a release that does not list them.
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
@@ -178,6 +182,8 @@ extension SectorCluster: Volume {
   }
 
   package func appliedFormatLevel() async throws(SectorError) -> FormatLevel { self.formatLevel }
+
+  package func appliedTerm() async throws(SectorError) -> UInt64 { self.store.status().appliedTerm }
 
   package func incarnationNumber() async throws(SectorError) -> UInt64 { self.changeFeed.incarnation }
 

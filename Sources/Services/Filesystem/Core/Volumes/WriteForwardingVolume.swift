@@ -236,6 +236,8 @@ struct WriteForwardingVolume: Volume {
     try await self.own.quotaSettings(for: process)
   }
   func appliedFormatLevel() async throws(SectorError) -> FormatLevel { try await self.own.appliedFormatLevel() }
+  func appliedTerm() async throws(SectorError) -> UInt64 { try await self.own.appliedTerm() }
+  func topLevelInodes() async throws(SectorError) -> [UInt64] { try await self.own.topLevelInodes() }
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.own.incarnationNumber() }
   func freezeState() async throws(SectorError) -> FreezeState { try await self.own.freezeState() }
 }

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import Node
+
+struct Reattach: AsyncParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "reattach",
+    abstract: "Brings back a site that was delegated after the backup from which its parent was restored.",
+    discussion: """
+      Stop the site's processes, and choose the one that led last. Make the site's directory again if it is missing, \
+      and set its permissions. Then add the process at its former path, and reattach it before you start it:
+
+        btnode request --dir DIR > request
+        btrpc process add PATH --services sector,filesystem --request request > joined
+        btnode join --dir DIR --credential joined
+        btnode reattach --dir DIR --root-key root-key.pem
+
+      The process becomes the only member of its cluster, and the files appear within seconds after its start. Add the \
+      other processes again with empty directories.
+      """)
+
+  @OptionGroup var directoryOption: DirectoryOption
+
+  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  var rootKey: String
+
+  func run() async throws {
+    var settings: ClusterRestoration.RecreatedProcessSettings = ClusterRestoration.RecreatedProcessSettings()
+    settings.sudoUserID = OwnerProfileInstaller.sudoUser?.number
+    let directory: NodeDirectory = NodeDirectory(self.directoryOption.directory)
+    for warning in try await ClusterRestoration(directory, rootKey: self.rootKey, place: settings).reattach() {
+      Output.line("warning: \(warning)")
+    }
+    Output.line("the process is the only one of its cluster now; start it, and it serves its directory again")
+  }
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import Sectors
+internal import Trust
+
+/// Compares the entries of delegated directories with their copies, and repairs both; see `EntryCopies`.
+///
+/// A site's members do this for their home. If they only store, its gateways and the parent's members do it.
+package struct SiteEntryScan: Sendable {
+  package struct Report: Sendable {
+    package var repairedCount: Int = 0
+    /// For people: the files that cannot be repaired, and the remedy.
+    package var problems: [String] = []
+  }
+
+  /// A scan is due when any of these has changed.
+  private struct Conditions: Equatable, Sendable {
+    let terms: [UInt64]
+    let readers: EntryCopy.Readers
+    let omissionCount: UInt64
+  }
+
+  private struct LastScan: Sendable {
+    let conditions: Conditions
+    let expiry: ContinuousClock.Instant
+    let problem: String?
+  }
+
+  /// Earlier releases drop copies without notice.
+  private static let pause: Duration = .seconds(3_600)
+  /// Another process may be able to open the copies.
+  private static let pauseAfterProblem: Duration = .seconds(30)
+
+  private let core: Filesystem
+  private var lastScans: [FileID: LastScan] = [:]
+
+  package init(_ core: Filesystem) { self.core = core }
+
+  /// Scans the directories that are due. One site's error does not delay the others.
+  package mutating func run() async throws(FilesystemError) -> Report {
+    var report: Report = Report()
+    var failure: FilesystemError?
+    for site in try await self.sites() {
+      do throws(FilesystemError) { try await self.scanIfDue(site, &report) } catch { failure = error }
+      if let problem = self.lastScans[site.fileID]?.problem { report.problems.append(problem) }
+    }
+    if let failure, report.problems.isEmpty { throw failure }
+    return report
+  }
+
+  private func sites() async throws(FilesystemError) -> [FilesystemHome.Cluster] {
+    let (core, home): (Filesystem, FilesystemHome) = (self.core, self.core.home)
+    func onlyStores(_ path: TreePath, _ directory: FileID) async -> Bool {
+      await !core.processes(in: path, directory).contains {
+        $0.services.contains(.filesystem) && $0.services.contains(.sector)
+      }
+    }
+    var sites: [FilesystemHome.Cluster] = []
+    if core.isHomeStoredElsewhere(home.fileID) {
+      sites.append(FilesystemHome.Cluster(generation: core.sectors.generation, path: home.path, fileID: home.fileID))
+    }
+    guard let member = core.member else {
+      if sites.isEmpty { return [] }
+      return await onlyStores(home.path, home.fileID) ? sites : []
+    }
+    if member.isRetired { return [] }
+    let children: [ChildCluster]
+    do { children = try await ChildCluster.all(below: member) } catch { throw .sector(error) }
+    for child in children where await onlyStores(child.path, child.directory) {
+      core.volumes.note(child.generation, serving: child.path, child.directory)
+      sites.append(FilesystemHome.Cluster(generation: child.generation, path: child.path, fileID: child.directory))
+    }
+    return sites
+  }
+
+  private mutating func scanIfDue(_ site: FilesystemHome.Cluster, _ report: inout Report) async throws(FilesystemError)
+  {
+    let (core, copies): (Filesystem, EntryCopies) = (self.core, EntryCopies(core: self.core))
+    guard let record = try await core.newestRecord(site.fileID),
+      record.attributes.part.servedByGeneration == site.generation
+    else { return }
+    try await core.verify(record)
+    let volume: any Volume = try await core.volumes.volume(of: site.generation)
+    let parent: any Volume = try await core.volumes.volume(of: site.fileID)
+    let sealer: EntryCopy.Sealer = try await copies.sealer(for: record)
+    let terms: [UInt64]
+    do { terms = [try await volume.appliedTerm(), try await parent.appliedTerm()] } catch { throw .sector(error) }
+    let conditions = Conditions(terms: terms, readers: sealer.readers, omissionCount: core.entryCopyState.omissionCount)
+    if let last = self.lastScans[site.fileID], last.conditions == conditions, .now < last.expiry { return }
+    guard try await copies.isServing(site.generation, record) else { return }
+
+    var outcomes: [FileID: EntryCopies.Outcome] = [:]
+    if let directory = try await self.openDirectory(site.fileID) {
+      outcomes = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
+        try await self.scan(directory, volume, sealer)
+      }
+    }
+    report.repairedCount += outcomes.values.count { $0 == .repaired }
+    let problem: String? = Self.problem(outcomes, at: site.path)
+    var pause: Duration = problem == nil ? Self.pause : Self.pauseAfterProblem
+    if outcomes.values.contains(.conflict) { pause = .zero }
+    self.lastScans[site.fileID] = LastScan(conditions: conditions, expiry: .now + pause, problem: problem)
+  }
+
+  /// A directory with its present key; nil if it is cut off from this process.
+  private func openDirectory(_ file: FileID) async throws(FilesystemError) -> InodeState? {
+    do throws(FilesystemError) {
+      return try await self.core.retryingOutdatedKeys { () throws(FilesystemError) -> InodeState? in
+        guard let state = try await self.core.directory(at: file), state.key != nil else { return nil }
+        return try await self.core.newestVersion(state) == nil ? nil : state
+      }
+    } catch {
+      guard case .noKey = error else { throw error }
+      return nil
+    }
+  }
+
+  private func scan(_ directory: InodeState, _ volume: any Volume, _ sealer: EntryCopy.Sealer)
+    async throws(FilesystemError) -> [FileID: EntryCopies.Outcome]
+  {
+    let numbers: [UInt64]
+    do { numbers = try await volume.topLevelInodes() } catch { throw .sector(error) }
+    var listed: [FileID: DirectoryEntry] = [:]
+    for entry in try await self.core.newestEntries(in: directory) ?? [] { listed[entry.fileID] = entry }
+    var files: [FileID] = numbers.map { FileID(generation: volume.generation, inode: InodeNumber($0)) }
+    var outcomes: [FileID: EntryCopies.Outcome] = [:]
+    var renames: Bool = false
+    while !files.isEmpty {
+      for file in files {
+        if Task.isCancelled { throw .taskStopped }
+        outcomes[file] = try await self.check(file, listed[file], in: directory, sealer, renamesIfTaken: renames)
+      }
+      // A repair can free the name that another file needs. So choose other names only when no repair is left.
+      if renames || outcomes.values.contains(.conflict) { break }
+      let blocked: [FileID] = files.filter { outcomes[$0] == .nameTaken }
+      (renames, files) = (blocked.count == files.count, blocked)
+    }
+    return outcomes
+  }
+
+  private func check(
+    _ file: FileID, _ entry: DirectoryEntry?, in directory: InodeState, _ sealer: EntryCopy.Sealer, renamesIfTaken: Bool
+  ) async throws(FilesystemError) -> EntryCopies.Outcome {
+    do throws(FilesystemError) {
+      guard let record = try await self.core.newestRecord(file), record.foreignParent == directory.fileID else {
+        return .intact
+      }
+      if EntryCopies.agrees(entry, with: record), sealer.hasSameReaders(as: record.entryCopy) { return .intact }
+      return try await EntryCopies(core: self.core).settle(
+        file, in: directory, listedAs: entry?.name, renamesIfTaken: renamesIfTaken)
+    } catch {
+      // Scrubs report damaged records.
+      if error == .dataLoss(file, .record) { return .intact }
+      guard error.isConflict else { throw error }
+      return .conflict
+    }
+  }
+
+  private static func problem(_ outcomes: [FileID: EntryCopies.Outcome], at path: TreePath) -> String? {
+    if outcomes.values.contains(.wasCutOff) {
+      return "files in \(path) were cut off, and stay closed until you repeat 'btrpc revoke --parent'"
+    }
+    let lost: [FileID] = outcomes.filter { $0.value == .lost }.keys.sorted()
+    guard let first = lost.first else { return nil }
+    return "a restore has left \(lost.count) of the files in \(path) without a name or key, such as \(first); restore "
+      + "the site and its parent from backups of one time, or use 'btrpc backup get'"
+  }
+}

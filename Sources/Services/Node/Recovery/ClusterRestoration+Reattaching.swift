@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import Filesystem
+internal import FoundationEssentials
+private import Glibc
+internal import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Support
+internal import Trust
+
+extension ClusterRestoration {
+  /// Prepares the intact store of a site that its restored parent has forgotten. The process must have joined again,
+  /// and becomes the only member. When it runs, it reclaims the directory. Can be repeated after a failure.
+  ///
+  /// - Returns: warnings for people.
+  package func reattach() async throws -> [String] {
+    let identity: NodeDirectory.Identity = try self.directory.identity(at: WallClock.date())
+    let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
+    defer { close(lock) }
+    guard let rootKeys = try self.rootKeys(), rootKeys.signing.verifyingKey == identity.root.verifyingKey else {
+      throw NodeError.restoreFailed("the key is not that of the domain's root principal")
+    }
+    let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
+    guard let home = try DelegatedHome(state, of: identity.credential.path), state.ownGeneration(in: home) == nil else {
+      throw NodeError.restoreFailed(
+        "this process belongs to a cluster; if a restored parent has forgotten its site, join again first")
+    }
+    let generation: UInt64 = try self.onlyStoredGeneration()
+    let place: String = self.directory.store(generation: generation)
+    let keys = RestoredKeys(
+      process: identity.file, keys: identity.keys, holders: [rootKeys.agreement], home: home.clusterHome,
+      isOnNewMachine: false)
+    let warrants = RecoveryWarrantFile(
+      path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
+    do {
+      let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
+      let lastTerm: UInt64 = store.status().appliedTerm
+      try await store.close()
+      let term: UInt64 = try Self.firstTerm(after: lastTerm, of: place)
+      _ = try await self.copyOwnCredential(to: place, term: term)
+      var former: FormerCredentials = FormerCredentials()
+      let made = try await Self.makeSoleMember(
+        place, identity, term: term, known: try warrants.read(), key: rootKeys.signing, &former,
+        self.credentialValidityChoices, keys)
+      // These copies are from the parent's lost history.
+      OwnerOnlyFiles.removeTree(self.directory.parentCacheFile)
+      try self.saveGenerationNumber(generation)
+      return made.keyWarnings
+    } catch {
+      throw Self.userFacingError(error, place, place)
+    }
+  }
+
+  private func onlyStoredGeneration() throws -> UInt64 {
+    let prefix: String = "generation-"
+    let names: [String] = try OwnerOnlyFiles.list(self.directory.path) ?? []
+    let numbers: [UInt64] = names.filter { $0.hasPrefix(prefix) }.compactMap { UInt64($0.dropFirst(prefix.count)) }
+    guard let number = numbers.first, numbers.count == 1 else {
+      throw NodeError.restoreFailed(
+        "\(self.directory.path) has \(numbers.count) stores; it must have only the site's, such as generation-2")
+    }
+    return number
+  }
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Inodes
+import Sectors
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("Copies of a site's top-level entries", .timeLimit(.minutes(15)))
+struct EntryCopyTests {
+  /// Changes an entry without its inode, as a restore of the parent does.
+  private static func change(_ name: String, in site: DelegatedSite, _ body: (inout DirectoryEntry) throws -> Void)
+    async throws
+  {
+    let core: Filesystem = try await site.anotherSiteFilesystem()
+    let (home, name): (InodeState, PathComponent) = (core.homeDirectory, try PathComponent(name))
+    var edit: Edit = Edit(core, caller: .principal(core.identity.path))
+    try await edit.openDirectory(home)
+    guard var entry = try await edit.entry(name, in: home) else { throw FilesystemError.notFound }
+    try body(&entry)
+    try await edit.replaceEntries([name], by: entry, in: home)
+    _ = try await core.commit(&edit)
+  }
+
+  @Test("A call repairs a wrong key, also one of the right epoch", arguments: [1, 2] as [UInt32])
+  func wrongKey(epoch: UInt32) async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.put("/site/file", [1])
+      try await Self.change("file", in: site) { $0.key = .random(epoch: epoch) }
+      let restarted: Filesystem = try await site.anotherSiteFilesystem()
+      #expect(try await restarted.get("/site/file") == [1])
+    }
+  }
+
+  @Test("A scan brings back names, and displaces no file")
+  func names() async throws {
+    try await DelegatedSite.with { site in
+      let core: Filesystem = site.siteFilesystem
+      let first: FileID = try await core.put("/site/a", [1]).fileID
+      try await core.put("/site/b", [2])
+      try await Self.change("a", in: site) { $0.name = try PathComponent("former") }
+      try await Self.change("b", in: site) {
+        $0.fileID = FileID(generation: first.generation, inode: InodeNumber(99_999))
+      }
+      let restarted: Filesystem = try await site.anotherSiteFilesystem()
+      try await restarted.put("/site/a", [3])
+
+      var scan: SiteEntryScan = SiteEntryScan(restarted)
+      let report: SiteEntryScan.Report = try await scan.run()
+      #expect(report.repairedCount == 2 && report.problems.isEmpty)
+      #expect(try await restarted.get("/site/a.restored-\(first.inode.rawValue)") == [1])
+      #expect(try await restarted.get("/site/b") == [2])
+      #expect(try await restarted.get("/site/a") == [3])
+    }
+  }
+
+  @Test("Keys above a cut-off site open no copy", arguments: [false, true])
+  func readers(isCutOff: Bool) async throws {
+    try await DelegatedSite.with { site in
+      let (root, core): (Filesystem, Filesystem) = (site.rootFilesystem, site.siteFilesystem)
+      if isCutOff { _ = try await root.parts.grants.cutOff(DelegatedSite.path, true, root.asOwner) }
+      let file: FileID = try await core.put("/site/file", [1]).fileID
+      let record: InodeRecord? = try await core.newestRecord(file)
+      let own: DirectoryEntry? = record?.copiedEntry(for: core.agreementKey, in: core.identity.domain)
+      let above: DirectoryEntry? = record?.copiedEntry(for: root.agreementKey, in: core.identity.domain)
+      #expect(own?.name.description == "file")
+      #expect((above == nil) == isCutOff)
+    }
+  }
+}

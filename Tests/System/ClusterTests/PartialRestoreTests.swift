@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import DaemonClusters
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("Restoring one of two clusters", .timeLimit(.minutes(15)), .timed)
+struct PartialRestoreTests {
+  private static func restore(_ member: Int, generation: Int, from backup: String, in cluster: DaemonCluster)
+    async throws
+  {
+    try await cluster.stop(member)
+    try FileManager.default.removeItem(atPath: "\(cluster.directory(member))/generation-\(generation)")
+    try await Self.btnode(["restore", "--backup", backup], member, cluster)
+  }
+
+  /// Runs a command with the root key, and then starts the process.
+  private static func btnode(_ arguments: [String], _ member: Int, _ cluster: DaemonCluster) async throws {
+    let options: [String] = ["--dir", cluster.directory(member), "--root-key", "\(cluster.directory(0))/root-key.pem"]
+    _ = try await Program.succeed("btnode", arguments + options)
+    try await cluster.start(member)
+  }
+
+  private static func expectFile(in cluster: DaemonCluster) async throws {
+    try await eventually("the site's file is listed") {
+      (try? await cluster.btrpc("ls", "/site"))?.contains("file") == true
+    }
+    let bytes: [UInt8] = try await cluster.withClient { try await $0.readAll("/site/file").bytes }
+    #expect(bytes == [1])
+  }
+
+  @Test("A site's file survives older backups of the site and of its parent")
+  func site() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let prefix: String = cluster.directory(0)
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-first")
+      try await cluster.btrpc("mkdir", "/site")
+      let site: Int = try await cluster.add(1, to: "/site")[0]
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-parent")
+      try await cluster.withClient { _ = try await $0.write([1], to: "/site/file") }
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-site", "--path", "/site")
+      try await cluster.btrpc("rekey", "/", "--wait")
+
+      try await Self.restore(site, generation: 2, from: "\(prefix)-site", in: cluster)
+      try await Self.expectFile(in: cluster)
+      try await Self.restore(0, generation: 1, from: "\(prefix)-parent", in: cluster)
+      try await Self.expectFile(in: cluster)
+
+      try await cluster.stop(site)
+      try await Self.restore(0, generation: 1, from: "\(prefix)-first", in: cluster)
+      for directory in ["/takes-the-id", "/site"] { try await cluster.btrpc("mkdir", directory) }
+      try await cluster.changeServices(of: site, to: "sector,filesystem")
+      try await Self.btnode(["reattach"], site, cluster)
+      try await Self.expectFile(in: cluster)
+    }
+  }
+
+  @Test("A new process gets the key of a cut-off directory from the owner's profile")
+  func cutOff() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let (directory, lost): (String, String) = (cluster.directory(0), "\(cluster.directory(0))-lost")
+      try await cluster.btrpc("mkdir", "/site")
+      try await cluster.withClient { _ = try await $0.write([1], to: "/site/file") }
+      for holder in ["/owner", cluster.path(of: 0)] { try await cluster.btrpc("grant", "/site", holder, "--key") }
+      try await cluster.btrpc("revoke", "/site", "--parent")
+      try await cluster.btrpc("cluster", "backup", "\(directory)-backup")
+      try await cluster.stop(0)
+      try FileManager.default.moveItem(atPath: directory, toPath: lost)
+      _ = try await Program.succeed(
+        "btnode",
+        ["restore", "--dir", directory, "--backup", "\(directory)-backup", "--root-key", "\(lost)/root-key.pem"])
+      try await cluster.start(0)
+      try await Self.expectFile(in: cluster)
+    }
+  }
+}
