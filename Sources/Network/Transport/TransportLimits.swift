@@ -133,6 +133,9 @@ package struct TransportLimits: Hashable, Sendable {
   /// The size up to which a ``ReceiveWindow`` grows; 0 for no growth.
   var streamWindowByteCountMax: Int = 16 << 20
 
+  /// Whether an answer's fields of any size end only their own call. Otherwise very large ones end the connection.
+  var skipsLargeAnswerFields: Bool = false
+
   /// ``streamWindowByteCount`` for an anonymous caller, whose requests are small.
   static let anonymousWindowByteCount = 16 << 10
 

@@ -40,20 +40,42 @@ struct ProxyConnectionTests {
     #expect(other.isOpen && bench.served[1].isEmpty)
   }
 
-  @Test("If fields end a server's connection, its calls learn why, and none is repeated", arguments: [false, true])
-  func undecodableFields(hasManyFrames: Bool) throws {
+  @Test("A field that nghttp2 cannot decode ends only its call", arguments: [7, 1 << 20])
+  func hugeField(readByteCount: Int) throws {
+    let bench = try ProxyBench()
+    defer { bench.finish() }
+    let (other, call) = (bench.call(), bench.call())
+    bench.move()
+    // Padding, a priority, the status 200, and a field of 70,000 bytes whose length spans two frames.
+    var input: ByteBuffer = ByteBuffer(
+      bytes: Self.frame(type: 1, flags: 0x29, [1, 0, 0, 0, 0, 9, 0x88, 0x40, 1, 0x61, 0x7F, 0xF1, 0]))
+    input.writeBytes(Self.frame(type: 9, [0xA1, 4]))
+    for _ in 0..<280 { input.writeBytes(Self.frame(type: 9, [UInt8](repeating: 0x61, count: 250))) }
+    input.writeBytes(Self.frame(type: 9, flags: 4, []))
+    while input.readableBytes > 0, let part = input.readSlice(length: min(readByteCount, input.readableBytes)) {
+      try bench.wires[0].client.writeInbound(part)
+    }
+    bench.move()
+    #expect(call.finalStatus?.status.code == .resourceExhausted)
+    #expect(other.isOpen && bench.served[1].isEmpty)
+  }
+
+  /// A frame of the second call.
+  private static func frame(type: UInt8, flags: UInt8 = 0, _ bytes: [UInt8]) -> [UInt8] {
+    [0, 0, UInt8(bytes.count), type, flags, 0, 0, 0, 3] + bytes
+  }
+
+  @Test("If malformed fields end a server's connection, its calls learn why, and none is repeated")
+  func undecodableFields() throws {
     let bench = try ProxyBench()
     defer { bench.finish() }
     let calls = [bench.call(), bench.call()]
     bench.move()
-    func frame(type: UInt8, _ bytes: [UInt8]) -> [UInt8] { [0, 0, UInt8(bytes.count), type, 0, 0, 0, 0, 3] + bytes }
-    let (status, startOf70kBField): ([UInt8], [UInt8]) = ([0x88], [0, 1, 0x61, 0x7F, 0xF1, 0xA1, 4])
-    let rest = hasManyFrames ? (0..<20).flatMap { _ in frame(type: 9, []) } : frame(type: 9, startOf70kBField)
-    try bench.wires[0].client.writeInbound(ByteBuffer(bytes: frame(type: 1, status) + rest))
+    try bench.wires[0].client.writeInbound(ByteBuffer(bytes: Self.frame(type: 1, [0x88, 0x80])))
     bench.move()
     let statuses = calls.compactMap { $0.finalStatus?.status }
     #expect(statuses.map(\.code) == [.unavailable, .resourceExhausted])
-    #expect(statuses.allSatisfy { $0.message.contains("64 KiB") } && bench.served[1].isEmpty)
+    #expect(statuses.allSatisfy { $0.message.contains("malformed") } && bench.served[1].isEmpty)
   }
 
   @Test("Only cancellations before an answer count, and too many of them spare the running calls")

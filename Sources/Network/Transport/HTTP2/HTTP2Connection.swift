@@ -121,8 +121,7 @@ final class HTTP2Connection: ChannelInboundHandler {
   /// The capabilities that the peer has announced.
   var peerCapabilities: Capabilities { self.events.peerCapabilities }
 
-  /// The stream whose fields have ended the connection. nghttp2 has a fixed limit of 64 KiB for a field, and cannot
-  /// skip a larger one, because all streams share the state of the compression.
+  /// The stream whose malformed fields have ended the connection.
   var undecodableStreamID: Int32? { self.events.undecodableStreamID }
 
   var now: NIODeadline { self.context?.eventLoop.now ?? .distantPast }

@@ -15,6 +15,7 @@ final class HTTP2Session {
 
   private let events: HTTP2Events
   let session: OpaquePointer
+  private var fieldFilter: LargeFieldFilter?
 
   init(
     _ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities, hop: ProxyHop?
@@ -31,7 +32,7 @@ final class HTTP2Session {
     blocktree_nghttp2_allow_late_data(option)
     nghttp2_option_set_max_outbound_ack(option, limits.maxControlFrameBurst)
     let fieldFrameCount = TransportLimits.maxHeaderListByteCount / TransportLimits.maxFrameByteCount + 8
-    nghttp2_option_set_max_continuations(option, fieldFrameCount)
+    nghttp2_option_set_max_continuations(option, limits.skipsLargeAnswerFields ? Int.max : fieldFrameCount)
     // Accept header fields that begin or end with a space, because the text of an error may do so.
     nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1)
     // Some clients of a Unix socket send its path as `:authority`. So `ReceivedHeaders` checks their fields instead.
@@ -47,6 +48,7 @@ final class HTTP2Session {
     guard let session else { throw .closed }
     self.events = record
     self.session = session
+    self.fieldFilter = limits.skipsLargeAnswerFields && !record.isServer ? LargeFieldFilter() : nil
     self.sendSettings(limits, capabilities)
   }
 
@@ -77,11 +79,12 @@ final class HTTP2Session {
   // MARK: Bytes
 
   /// Parses received bytes. ``HTTP2Events`` collects the resulting events.
-  func receive(_ bytes: ByteBuffer) throws(Failure) {
+  func receive(_ received: ByteBuffer) throws(Failure) {
+    let bytes: ByteBuffer? = self.fieldFilter == nil ? received : self.fieldFilter?.filter(received)
+    guard let bytes else { throw Failure(code: Int(NGHTTP2_ERR_HEADER_COMP.rawValue)) }
     let result = bytes.withUnsafeReadableBytes { bytes in
       nghttp2_session_mem_recv(self.session, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count)
     }
-    if result == Int(NGHTTP2_ERR_TOO_MANY_CONTINUATIONS.rawValue) { self.events.markFieldsUndecodable() }
     if result < 0 { throw Failure(code: result) }
     if self.events.newReceivedByteCount > 0 {
       nghttp2_session_consume_connection(self.session, self.events.newReceivedByteCount)

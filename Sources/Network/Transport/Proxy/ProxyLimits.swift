@@ -46,6 +46,8 @@ package enum ProxyLimits {
     // gRPC servers disconnect clients that send pings, and windows need pings to grow.
     limits.keepaliveInterval = self.forever
     limits.streamWindowByteCountMax = 0
+    // All callers share this connection, and gRPC servers ignore our limit for fields.
+    limits.skipsLargeAnswerFields = true
     return limits
   }
 }

@@ -10,12 +10,12 @@ final class ProxyServerLeg: ProxyLeg, @unchecked Sendable {
     Status(
       code: .unavailable, message: "The connection to the process has ended. The server may have handled the call."))
   private static let undecodable: CallStatus = CallStatus(
-    Status(code: .resourceExhausted, message: "The server's status or metadata are larger than 64 KiB, or malformed."))
+    Status(code: .resourceExhausted, message: "The server's status or metadata are malformed."))
   private static let otherCallUndecodable: CallStatus = CallStatus(
     Status(
       code: .unavailable,
-      message: "The connection to the server has ended, because the status or metadata of another call were larger "
-        + "than 64 KiB, or malformed. The server may have handled this call."))
+      message: "The connection to the server has ended, because the status or metadata of another call were "
+        + "malformed. The server may have handled this call."))
 
   let eventLoop: any EventLoop
   private let route: ProxyRoute

@@ -61,7 +61,7 @@ enum MessageRefusal: Error, Hashable {
         reason: "INVALID_REQUEST", ["field": "grpc-encoding"])
     case .fieldsTooLarge(let byteCount, let limit):
       GoogleRPCStatus(
-        .resourceExhausted, "The metadata of \(byteCount) bytes are larger than \(limit) bytes.",
+        .resourceExhausted, "The metadata of at least \(byteCount) bytes are larger than \(limit) bytes.",
         reason: Self.tooLargeReason, ["byte_count": "\(byteCount)", "limit": "\(limit)"])
     }
   }
