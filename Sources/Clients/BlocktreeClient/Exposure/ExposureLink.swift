@@ -10,20 +10,37 @@ internal import Transport
 internal import Trust
 
 /// Keeps a server exposed at one process: opens a reverse connection, registers it, and does so again when it ends.
+///
+/// A silent connection gets a successor long before it times out. It may only be slow, so its running calls continue.
 final class ExposureLink: Sendable {
   private struct State {
     var process: FoundProcess
     var health: ServerHealth = .down
-    /// Feeds the running call of `Expose`.
-    var reports: AsyncStream<ServerHealth>.Continuation?
+    /// Feeds the calls of `Expose` for the connections that have no registered successor.
+    var reports: [LinkToken: AsyncStream<ServerHealth>.Continuation] = [:]
+    /// The connection whose state is reported; nil once it is silent.
+    var currentToken: LinkToken?
     /// The present reverse connection, and former ones that still have calls.
     var connections: [ExposingConnection] = []
     /// The attempts that have ended since the process last answered.
     var failureCount: Int = 0
+
+    func sendHealth() { for stream in self.reports.values { stream.yield(self.health) } }
+
+    /// Turns new calls away from all other connections.
+    mutating func retireConnections(except token: LinkToken) -> [ExposingConnection] {
+      let retired: [ExposingConnection] = self.connections.filter { $0.token != token && self.reports[$0.token] != nil }
+      for connection in retired { self.reports.removeValue(forKey: connection.token)?.yield(.stopping) }
+      return retired
+    }
   }
 
   /// The failures in a row that get a short pause, because the process is probably restarting.
   private static let quickAttemptCountMax: Int = 300
+  /// The silence on a local network after which a connection gets a successor.
+  private static let silenceMax: Duration = .milliseconds(3_500)
+  /// With this many open connections, a silent one gets no successor before it ends.
+  private static let connectionCountMax: Int = 4
 
   private let name: ExposedName
   private let allowed: [String]
@@ -50,8 +67,7 @@ final class ExposureLink: Sendable {
 
   func setHealth(_ health: ServerHealth) {
     self.state.withLock { state in
-      if state.health != health { state.reports?.yield(health) }
-      state.health = health
+      if exchange(&state.health, with: health) != health { state.sendHealth() }
     }
   }
 
@@ -61,25 +77,39 @@ final class ExposureLink: Sendable {
     async let _ = self.exposeUntilStopping()
     while true {
       try await Task.sleep(for: ServerHealth.reportInterval)
-      self.state.withLock { _ = $0.reports?.yield($0.health) }
+      self.state.withLock { $0.sendHealth() }
     }
   }
 
   private func exposeUntilStopping() async throws {
-    while self.state.withLock({ $0.health != .stopping }) {
-      var failure = BlocktreeError(code: .unavailable, message: "the connection has ended")
-      do { try await self.exposeOnce() } catch { failure = try BlocktreeError(thrown: error) }
-      try Task.checkCancellation()
-      self.report(.failed(failure))
-      let isQuick: Bool = self.state.withLock { state in
-        state.failureCount += 1
-        return state.failureCount <= Self.quickAttemptCountMax
+    try await withThrowingDiscardingTaskGroup { attempts in
+      while self.state.withLock({ $0.health != .stopping }) {
+        let (outcome, end) = AsyncThrowingStream.makeStream(of: Void.self)
+        attempts.addTask {
+          do {
+            try await self.exposeOnce(whenSilent: { end.finish() })
+            end.finish(throwing: BlocktreeError(code: .unavailable, message: "the connection has ended"))
+          } catch {
+            end.finish(throwing: error)
+          }
+        }
+        do { for try await _ in outcome {} } catch { try await self.pause(after: BlocktreeError(thrown: error)) }
+        try Task.checkCancellation()
       }
-      try await Task.sleep(for: isQuick && failure.isWorthWaiting ? .milliseconds(100) : .seconds(1))
     }
   }
 
-  private func exposeOnce() async throws {
+  private func pause(after failure: BlocktreeError) async throws {
+    try Task.checkCancellation()
+    self.report(.failed(failure))
+    let isQuick: Bool = self.state.withLock { state in
+      state.failureCount += 1
+      return state.failureCount <= Self.quickAttemptCountMax
+    }
+    try await Task.sleep(for: isQuick && failure.isWorthWaiting ? .milliseconds(100) : .seconds(1))
+  }
+
+  private func exposeOnce(whenSilent: @escaping @Sendable () -> Void) async throws {
     let (client, control) = (self.name.client, try await self.name.connection(to: self.state.withLock { $0.process }))
     // An earlier release would only close the reverse connection. Other errors concern callers, not hosts.
     do { try await self.name.check(at: control) } catch is RPCError {}
@@ -88,8 +118,12 @@ final class ExposureLink: Sendable {
       backend: self.backend)
     // A stopping process ends the registration first, and lets the running calls finish.
     defer { connection.close(within: TransportLimits().drainTimeout) }
-    self.state.withLock { $0.connections.append(connection) }
+    self.state.withLock { state in
+      state.connections.append(connection)
+      state.currentToken = connection.token
+    }
     connection.whenClosed { self.state.withLock { $0.connections.removeAll { $0.token == connection.token } } }
+    async let _ = self.watch(connection, beside: control, whenSilent: whenSilent)
     try await race {
       try await self.register(connection.token, over: control)
     } against: {
@@ -97,12 +131,27 @@ final class ExposureLink: Sendable {
     }
   }
 
+  private func watch(
+    _ connection: ExposingConnection, beside control: NodeConnection, whenSilent: @Sendable () -> Void
+  ) async throws {
+    repeat {
+      try await connection.waitForSilence(of: control.patience(Self.silenceMax))
+      // These have probably been dropped, too. The next attempt must not wait for them.
+      for other in self.name.client.core.shared.pool.connections where other.peer.path == control.peer.path {
+        other.beginGracefulShutdown()
+      }
+    } while self.connections.count >= Self.connectionCountMax
+    self.state.withLock { $0.currentToken = nil }
+    whenSilent()
+  }
+
   private func register(_ token: LinkToken, over control: NodeConnection) async throws {
     let (reports, continuation) = AsyncStream.makeStream(of: ServerHealth.self, bufferingPolicy: .bufferingNewest(1))
     self.state.withLock { state in
-      state.reports = continuation
+      state.reports[token] = continuation
       continuation.yield(state.health)
     }
+    defer { self.state.withLock { $0.reports[token] = nil } }
     try await Blocktree_V1_ExposureService.Client(wrapping: control.client).expose { writer in
       for await health in reports {
         try await writer.write(
@@ -116,7 +165,13 @@ final class ExposureLink: Sendable {
       }
     } onResponse: { response in
       for try await answer in response.messages {
-        self.state.withLock { $0.failureCount = 0 }
+        let retired: [ExposingConnection]? = self.state.withLock { state in
+          guard state.currentToken == token else { return nil }
+          state.failureCount = 0
+          return state.retireConnections(except: token)
+        }
+        guard let retired else { continue }
+        for connection in retired { connection.closeWhenIdle() }
         self.report(answer.isPaused ? .paused : .serving)
       }
     }

@@ -219,7 +219,7 @@ final class ConnectionState: Sendable {
 
 extension Channel {
   /// The number of bytes received, plus those sent that have reached the other side. Nil when the channel has closed.
-  fileprivate var sentAndReceivedByteCountIfOpen: UInt64? {
+  var sentAndReceivedByteCountIfOpen: UInt64? {
     get async {
       let count = self.eventLoop.flatSubmit { () -> EventLoopFuture<UInt64?> in
         guard self.isActive, let counter = try? self.pipeline.syncOperations.handler(type: TrafficCountHandler.self),

@@ -36,7 +36,7 @@ package struct ExposingConnection: Sendable {
     _ channel: any Channel, _ process: TreePath, _ security: TransportSecurity, _ backend: ProxyBackend,
     _ opened: EventLoopPromise<Void>, _ token: Promise<LinkToken>
   ) throws {
-    let (limits, eventLoop) = (ProxyLimits.reverseConnection, channel.eventLoop)
+    let (limits, eventLoop) = (ProxyLimits.exposingConnection, channel.eventLoop)
     let verification = PeerVerification(security) { credential throws(ConnectionError) in
       guard credential.kind == .process, credential.path == process else {
         throw .unexpectedPeer(expected: process, found: credential.path)
@@ -76,6 +76,23 @@ package struct ExposingConnection: Sendable {
 
   /// - Throws: `CancellationError`.
   package func waitUntilClosed() async throws { try await self.channel.waitUntilClosed() }
+
+  /// Returns when no byte has arrived at either end for this time, although pings were sent.
+  ///
+  /// - Throws: `CancellationError`.
+  package func waitForSilence(of duration: Duration) async throws {
+    var (lastByteCount, silence): (UInt64?, Duration) = (nil, .zero)
+    // Count steps, not time: a program that was suspended has not listened.
+    while silence < duration {
+      try await Task.sleep(for: .seconds(1))
+      let byteCount: UInt64? = await self.channel.sentAndReceivedByteCountIfOpen
+      silence = byteCount != nil && byteCount == lastByteCount ? silence + .seconds(1) : .zero
+      lastByteCount = byteCount
+    }
+  }
+
+  /// Takes no new calls, and closes when the running ones have ended, however long they take.
+  package func closeWhenIdle() { self.channel.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent()) }
 
   /// Takes no new calls, and closes when the running ones have ended, or after `gracePeriod`.
   package func close(within gracePeriod: Duration) { self.channel.drain(within: gracePeriod) }

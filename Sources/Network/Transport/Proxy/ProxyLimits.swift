@@ -24,7 +24,7 @@ package enum ProxyLimits {
     return limits
   }
 
-  /// For both ends of the connection between a process and an exposing program.
+  /// For the connection between a process and an exposing program.
   static var reverseConnection: TransportLimits {
     var limits = TransportLimits()
     limits.maxConcurrentStreams = 2 * self.callsPerProgramMax
@@ -37,6 +37,13 @@ package enum ProxyLimits {
     // Each caller's own connection limits its cancellations. A limit here would let one caller end the calls of all.
     (limits.maxCancelledCallBurst, limits.cancelledCallsPerSecond) = (.max, .max)
     (limits.maxCancelledProxyCallBurst, limits.cancelledProxyCallsPerSecond) = (.max, .max)
+    return limits
+  }
+
+  /// For the program's end of a reverse connection. It closes after the same silence, but its pings show it earlier.
+  static var exposingConnection: TransportLimits {
+    var limits: TransportLimits = self.reverseConnection
+    (limits.keepaliveInterval, limits.pingAnswerTimeout) = (.seconds(2), .seconds(23))
     return limits
   }
 
