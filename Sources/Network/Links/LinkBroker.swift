@@ -34,6 +34,7 @@ package final class LinkBroker: ConnectionBroker {
   private let limits: LinkLimits
   private let nowMilliseconds: @Sendable () -> UInt64
   private let findHelpers: FindHelpers
+  private let findSeed: @Sendable (TreePath) -> NetworkAddress?
   /// The connections that other processes have dialled; nil for a client.
   private let reverseConnections: ReverseConnections?
   private let awaitedConnections: AwaitedConnections?
@@ -57,10 +58,12 @@ package final class LinkBroker: ConnectionBroker {
   ///   - dialer: has no broker, and dials on an event loop of the server, if there is one.
   ///   - kept: the connections that other processes have dialled.
   ///   - awaited: accepts connections that are dialled at this process's request; nil without a server.
+  ///   - seed: returns an address where a process has just answered, although it may not have published it.
   package init(
     _ identity: TransportSecurity.Identity, dialer: Dialer, kept: ReverseConnections? = nil,
     awaited: AwaitedConnections? = nil, limits: LinkLimits = LinkLimits(),
-    nowMilliseconds: @escaping @Sendable () -> UInt64, helpers: @escaping FindHelpers
+    nowMilliseconds: @escaping @Sendable () -> UInt64, helpers: @escaping FindHelpers,
+    seed: @escaping @Sendable (TreePath) -> NetworkAddress? = { _ in nil }
   ) {
     self.state = Mutex(IdentityAndHistory(identity))
     self.dialer = dialer
@@ -70,6 +73,7 @@ package final class LinkBroker: ConnectionBroker {
     self.limits = limits
     self.nowMilliseconds = nowMilliseconds
     self.findHelpers = helpers
+    self.findSeed = seed
   }
 
   /// Runs the connections to the asked processes until the task is cancelled. Call it once.
@@ -110,6 +114,11 @@ package final class LinkBroker: ConnectionBroker {
   /// - Parameter needsListener: whether the channel must lead to the listening port of the process, so that it can
   ///   begin with a preamble.
   func channel(to process: TreePath, needsListener: Bool) async throws -> BrokeredChannel {
+    if let seed = self.findSeed(process),
+      let channel = try? await self.dialer.connectSocket(to: seed, timeout: self.limits.helperConnectTimeout)
+    {
+      return BrokeredChannel(channel, .dialled)
+    }
     if !needsListener, let connection = self.reverseConnections?.connection(to: process) {
       // The process keeps a connection to this one, so it can be asked directly.
       return try await self.ask(connection, at: nil, about: process, needsListener: false)

@@ -21,7 +21,7 @@ struct Run: AsyncParsableCommand {
 
         listen, advertise, dns.name, dns.servers, threads, log.level, log.format,
         shutdown.graceSeconds, metrics.listen, traces.endpoint, traces.ratio,
-        traces.paths, cluster.heartbeatMilliseconds, cluster.leases,
+        traces.paths, cluster.heartbeatMilliseconds, cluster.leases, cluster.seeds,
         scrub.rateBytes, scrub.intervalHours, limits.connections, limits.idleSeconds
 
       Without traces.endpoint, traces are sent to OTEL_EXPORTER_OTLP_ENDPOINT, if that is set.

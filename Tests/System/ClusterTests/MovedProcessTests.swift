@@ -72,6 +72,20 @@ struct MovedProcessTests {
     }
   }
 
+  @Test("members that have all moved meet at their seeds")
+  func allMoved() async throws {
+    try await DaemonCluster.with(2) { cluster in
+      for member in cluster.members { try await cluster.stop(member) }
+      let first: String = try await cluster.startElsewhere(0)
+      let file: String = "\(cluster.directory(1))/node.json"
+      let rest: Substring = try String(contentsOfFile: file, encoding: .utf8).dropFirst()
+      try #"{"cluster": {"seeds": ["\#(first)"]},\#(rest)"#.write(toFile: file, atomically: false, encoding: .utf8)
+      let second: String = try await cluster.startElsewhere(1)
+      try await self.publishes(0, first, cluster)
+      try await self.publishes(1, second, cluster)
+    }
+  }
+
   @Test("the first process of a domain becomes a member again after it has lost its store and moved")
   func movedWithoutStore() async throws {
     try await DaemonCluster.with(3) { cluster in

@@ -63,6 +63,8 @@ final class KnownProcesses: Sendable {
     var ancestors: [TreePath: [KnownProcess]] = [:]
     /// The credential files that this process's own cluster stores or has copies of.
     var credentials: CredentialIndex?
+    /// The processes that answer at the addresses of `cluster.seeds`.
+    var seeds: [NetworkAddress: TreePath] = [:]
     var find: Find?
     var readCredential: ReadCredential?
   }
@@ -152,6 +154,16 @@ final class KnownProcesses: Sendable {
     }
   }
 
+  /// - Parameter process: nil if none answers there.
+  func setProcess(_ process: TreePath?, atSeed seed: NetworkAddress) {
+    self.state.withLock { $0.seeds[seed] = process }
+  }
+
+  /// An address of `cluster.seeds` where the process answers.
+  func seed(of process: TreePath) -> NetworkAddress? {
+    self.state.withLock { state in state.seeds.first { $0.value == process }?.key }
+  }
+
   /// The processes in a directory whose credentials name a service, and those whose services are not known.
   func processes(in directory: TreePath, hosting service: Service) -> [KnownProcess] {
     let (credentials, ancestors) = self.state.withLock { ($0.credentials, $0.ancestors[directory] ?? []) }
@@ -160,11 +172,15 @@ final class KnownProcesses: Sendable {
     return own.map(\.process)
   }
 
-  /// All known processes in a directory, with any services.
+  /// All known processes in a directory, with any services. The seed of a process is its first address.
   func allProcesses(in directory: TreePath) -> [KnownProcess] {
     let (credentials, ancestors) = self.state.withLock { ($0.credentials, $0.ancestors[directory] ?? []) }
     let own = (credentials?.processes(in: directory) ?? []).map(\.process)
-    return own.isEmpty ? ancestors : own
+    return (own.isEmpty ? ancestors : own).map { (process: KnownProcess) -> KnownProcess in
+      guard let seed = self.seed(of: process.path) else { return process }
+      return KnownProcess(
+        path: process.path, services: process.services, addresses: [seed] + process.addresses.filter { $0 != seed })
+    }
   }
 
   /// Redirects callers to the processes of a directory above; nil when none is known.

@@ -47,7 +47,7 @@ struct NodeLinks: Sendable {
       nowMilliseconds: { WallClock.milliseconds() },
       helpers: { process in
         await known.helpers(for: process, home: home).filter { $0.path != process && $0.path != own }
-      })
+      }, seed: { known.seed(of: $0) })
   }
 
   /// Runs the connections until the task is cancelled.
@@ -131,12 +131,16 @@ extension Node {
         pool: network.pool,
         logger: self.logger)
     }
+    let seeds: SeedSearch = SeedSearch(
+      seeds: self.configuration.seeds, broker: network.links.broker, knownProcesses: network.knownProcesses)
     let (links, ownAddresses) = (server.outboundLinks, server.dialableAddresses)
     return BackgroundJob(name: "OutboundLinkService") { [search] in
       // The broker must know the addresses before the first link.
       _ = await ownAddresses()
       async let searching: Void? = search?.run()
+      async let seeding: Void = seeds.run()
       await links.run()
+      await seeding
       await searching
     }
   }

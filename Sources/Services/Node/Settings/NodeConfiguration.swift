@@ -42,6 +42,8 @@ package struct NodeConfiguration: Sendable {
   /// `cluster.leases`: whether a leader may answer reads without asking the other members, relying on clocks: see
   /// docs/reads.md.
   package var timing = ClusterTiming()
+  /// `cluster.seeds`: addresses where other members answer, if their published ones are outdated.
+  var seeds: [NetworkAddress] = []
   /// `scrub.rateBytes`: how many bytes of the store are verified per second, in the background; 0 for none.
   /// `scrub.intervalHours`: how often the whole store is verified.
   var scrub = ScrubSchedule()
@@ -114,6 +116,7 @@ package struct NodeConfiguration: Sendable {
       self.scrub.interval = .seconds(hours * 3_600)
     }
     try self.readLimits(reader)
+    self.seeds = try Self.addresses("cluster.seeds", reader) ?? []
     if let name = try reader.text("dns.name"), !name.isEmpty {
       do { self.domainName = try DNSName(parsing: name) } catch {
         throw .setting("dns.name", expected: "a name such as example.org")
@@ -134,9 +137,13 @@ package struct NodeConfiguration: Sendable {
     if Self.asksForDetection(overrides, directory) {
       self.detectsAddress = self.listen.isWildcard
     } else {
-      self.advertise = try reader.read("advertise", expected: "a list of \(NetworkAddress.form)") {
-        (value: SettingValue) -> [NetworkAddress]? in try? value.texts?.map { try NetworkAddress(parsing: $0) }
-      }
+      self.advertise = try Self.addresses("advertise", reader)
+    }
+  }
+
+  private static func addresses(_ name: String, _ reader: SettingsReader) throws(NodeError) -> [NetworkAddress]? {
+    try reader.read(name, expected: "a list of \(NetworkAddress.form)") {
+      (value: SettingValue) -> [NetworkAddress]? in try? value.texts?.map { try NetworkAddress(parsing: $0) }
     }
   }
 

@@ -16,7 +16,7 @@ package struct UnknownSetting: Hashable, Sendable {
     "cluster.heartbeatMilliseconds", "cluster.leases", "scrub.rateBytes", "scrub.intervalHours", "limits.connections",
     "limits.handshakes", "limits.handshakeSeconds", "limits.idleSeconds", "limits.messageBytes",
     "limits.streamsPerConnection", "dns.name", "dns.servers", "metrics.listen", "traces.endpoint", "traces.ratio",
-    "traces.paths",
+    "traces.paths", "cluster.seeds",
   ]
 
   private static let countPerFileMax: Int = 32
