@@ -22,6 +22,7 @@ from fsspec.implementations.local import make_path_posix, trailing_sep
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import stringify_path
 
+from ._compressed import adapt_codecs
 from ._copied_access import copy_mode, require_no_more_members
 from ._domain import Domain, connect, warn_stale
 from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
@@ -349,6 +350,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
             return BlocktreeFile(self, path, opened, block_size=block_size, **caching)
         file: PendingFile = self._with_parents(path, lambda to: self.domain.open(to, mode, permanent=self._permanent))
         file.autocommit = autocommit
+        adapt_codecs()
         return file
 
     def cat_file(self, path: str, start: int | None = None, end: int | None = None, **options: Any) -> Any:
