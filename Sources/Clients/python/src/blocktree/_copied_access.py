@@ -32,7 +32,9 @@ def require_no_more_members(domain: Domain, source: str, original: fs.FileInfo, 
     found: fs.StatResponse = nearest(domain, target, with_access=True)
     around: Share = found.info.share if found.info.HasField("share") else found.access.audience.share
     if around.manager and people(around) - people(original.share) - {domain.profile.path}:
-        message: str = f"{source} is a shared folder, and other people could read its copy; copy the files themselves"
+        message: str = (
+            f"{source} is a shared folder, and other people could read its copy; copy the files themselves, by name"
+        )
         raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "SHARE_REFUSED")
 
 

@@ -7,6 +7,7 @@ The paths are absolute, and keep a slash at their end.
 from __future__ import annotations
 
 import errno
+import glob
 import posixpath
 from collections.abc import Iterator
 from typing import NamedTuple, TypeAlias
@@ -79,6 +80,29 @@ def copy_pairs(
     skipped: set[str] = broken.difference(names)
     pairs: list[Pair] = [pair for pair in zipped(entries, targets) if pair.source.path not in skipped]
     return [pair.source.path for pair in pairs], [pair.target for pair in pairs]
+
+
+def searched_pairs(origin: Search, source: Paths, pairs: PathLists) -> list[tuple[str, str]]:
+    """Each directory that was searched but is not copied itself, with each directory that gets its contents."""
+    names: set[str] = {trimmed(path) for path in as_list(source)}
+    tops: set[str] = {
+        next((above for above in ancestors(name) if not glob.has_magic(above)), "/")
+        if origin.is_pattern(name)
+        else name
+        for name in names
+    }
+    copied: set[str] = set(pairs[0])
+    parents: set[tuple[str, str]] = {
+        (parent(path), parent(target)) for path, target in zip(*pairs, strict=True) if path not in names
+    }
+    return sorted(
+        {
+            (directory, target)
+            for path, target in parents
+            for directory in (path, *ancestors(path))
+            if directory not in copied and not tops.isdisjoint((directory, *ancestors(directory)))
+        }
+    )
 
 
 def move_pairs(search: Search, source: Paths, target: Paths, recursive: bool, maxdepth: int | None) -> list[Pair]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import functools
 import glob
 import hashlib
 import os
@@ -30,7 +31,7 @@ from ._fsspec_files import BlocktreeFile as BlocktreeFile
 from ._fsspec_files import BlocktreeTransaction
 from ._listing import Listing
 from ._move import Move
-from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs
+from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs, searched_pairs
 from ._pending import PendingFile, PendingText
 from ._search import Search, depth_limit
 from ._source import Source, SourceReader
@@ -262,6 +263,9 @@ class BlocktreeFileSystem(AbstractFileSystem):
             kept: list[str] = [path for path in as_list(source) if glob.has_magic(path) or self.lexists(path)]
             source = source if kept == [source] else kept
         pairs: PathLists = copy_pairs(self._contents, source, self._contents, target, recursive, maxdepth)
+        stat: Callable[[str], fs.FileInfo] = functools.cache(self.domain.stat)
+        for directory, receiver in searched_pairs(self._contents, source, pairs):
+            require_no_more_members(self.domain, directory, stat(directory), receiver)
         super().copy(*pairs, on_error=on_error or "raise", **options)
 
     def get(

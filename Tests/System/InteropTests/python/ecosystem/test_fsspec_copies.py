@@ -39,3 +39,19 @@ def test_a_share_gets_no_further_readers() -> None:
     target.access.audience.share.members.add(person="/bob")
     with pytest.raises(blocktree.Error, match="other people could read"):
         require_no_more_members(domain, "/pay", original, "/copy")
+
+
+@pytest.mark.parametrize(("source", "maxdepth"), [("pay/*", None), ("*/a", None), ("**/a", None), ("pay", 1)])
+def test_a_search_checks_the_folders_of_its_files(
+    bt: AbstractFileSystem, folder: str, source: str, maxdepth: int | None
+) -> None:
+    def refuse(_: object, directory: str, *__: object) -> None:
+        if directory == f"{folder}/pay":
+            raise PermissionError
+
+    bt.pipe(f"{folder}/pay/a", b"1")
+    with mock.patch("blocktree.fsspec.require_no_more_members", refuse):
+        with pytest.raises(PermissionError):
+            bt.copy(f"{folder}/{source}", f"{folder}/out/", recursive=bool(maxdepth), maxdepth=maxdepth)
+        assert not bt.exists(f"{folder}/out")
+        bt.copy(f"{folder}/pay/a", f"{folder}/out/")
