@@ -7,6 +7,7 @@ import functools
 import os
 import threading
 import time
+import weakref
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -49,9 +50,11 @@ class Connection:
         self.can_resume: bool = True
         #: Whether a stream has ended because the answer to a ping was late.
         self.has_late_ping: bool = False
+        #: Whether `abandon` has ended the calls.
+        self.is_abandoned: bool = False
         self._channel: grpc.Channel = channel
         self._methods: dict[Method, Any] = {}
-        self._running: set[object] = set()
+        self._running: dict[object, weakref.ref[Any]] = {}
         self._pid: int = os.getpid()
         self._is_closed: bool = False
         self._probe: Any = None
@@ -65,6 +68,10 @@ class Connection:
         return len(self._running)
 
     @property
+    def is_closed(self) -> bool:
+        return self._is_closed
+
+    @property
     def is_inherited(self) -> bool:
         """Whether the connection belongs to the parent of a fork."""
         return self._pid != os.getpid()
@@ -72,7 +79,7 @@ class Connection:
     @property
     def is_ready(self) -> bool:
         with GUARD.lock:
-            return not self._is_closed and self._state() is grpc.ChannelConnectivity.READY
+            return not (self._is_closed or self.is_abandoned) and self._state() is grpc.ChannelConnectivity.READY
 
     @property
     def has_failed_dial(self) -> bool:
@@ -116,6 +123,15 @@ class Connection:
                 self._is_closed = True
                 self._channel.close()
 
+    def abandon(self) -> None:
+        """Ends the running calls as a lost connection would."""
+        with GUARD.lock:
+            self.is_abandoned = True
+            for reference in self._running.copy().values():
+                if (call := reference()) is not None:
+                    # The public `cancel` takes no status.
+                    call._call.cancel(grpc.StatusCode.UNAVAILABLE.value[0], "the process has stopped answering")
+
     def call(self, method: Method) -> Callable[..., Any]:
         """The function that a generated stub would have."""
         return functools.partial(self._answer if method.kind.endswith("unary") else self.begin, method)
@@ -125,14 +141,14 @@ class Connection:
         token = object()
 
         def end() -> None:
-            self._running.discard(token)
+            self._running.pop(token, None)
             GUARD.running.pop(token, None)
 
         with GUARD.lock:
             function = self._function(method)
             call = (function.future if method.kind.endswith("unary") else function)(*arguments, **options)
             GUARD.track(call)
-            self._running.add(token)
+            self._running[token] = weakref.ref(call)
             GUARD.running[token] = self._interrupt
             if not call.add_callback(end):
                 end()

@@ -5,13 +5,14 @@ from __future__ import annotations
 
 import time
 import weakref
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import grpc
 
 from ._connection import Connection, closed
 from ._errors import Error, make_error, not_connected, was_not_sent
 from ._fork import GUARD
+from ._freeze import is_frozen_at, watch
 from ._paths import parent
 from ._profile import PING_TIMEOUT_MS, PING_TIMEOUT_OPTION, Profile
 
@@ -41,7 +42,13 @@ class Dialer:
         self._profile: Profile = profile
 
     def connect(self, path: str, address: str, options: Options) -> Connection:
-        return Connection(self._profile.channel(path, address, options=options))
+        return self._open(path, address, options, lambda: is_frozen_at(address))
+
+    def _open(self, path: str, address: str, options: Options, is_frozen: Callable[[], bool]) -> Connection:
+        connection: Connection = Connection(self._profile.channel(path, address, options=options))
+        if dict(options).get(PING_TIMEOUT_OPTION, PING_TIMEOUT_MS) != PING_TIMEOUT_MS:
+            watch(connection, is_frozen)
+        return connection
 
 
 class Process:
@@ -67,7 +74,7 @@ class Process:
             if self._connections and self._connections[0].is_inherited:
                 self._connections = []
             for connection in list(self._connections):
-                if connection.has_late_ping:
+                if connection.has_late_ping or connection.is_abandoned:
                     self.drop(connection)
                 elif connection.call_count < limit:
                     return connection

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 import threading
@@ -17,6 +18,7 @@ from ._connection import Connection, closed
 from ._errors import Error, from_call, is_transient, make_error, not_connected
 from ._exposed import ServiceName
 from ._fork import GUARD
+from ._freeze import is_frozen_behind
 from ._process import CALL_COUNT_MAX, PING_TIMEOUT_MS_MAX, RELAYED, Dialer, Options
 from ._profile import PING_TIMEOUT_OPTION, Profile
 from ._relay import dial_through_relay
@@ -65,15 +67,29 @@ class RelayingDialer(Dialer):
     def connect(self, path: str, address: str, options: Options) -> Connection:
         if self.is_closed:
             raise closed()
-        if address == RELAYED:
-            try:
-                address = open_tunnel(lambda: self._relay(path))
-            except OSError as error:
-                message: str = f"cannot create a socket for the relay to {path}: {error}; check TMPDIR"
-                raise make_error(message, grpc.StatusCode.UNAVAILABLE) from error
-        connection: Connection = super().connect(path, address, tuple((dict(options) | self._options).items()))
+        options = tuple((dict(options) | self._options).items())
+        connection: Connection = (
+            self._connect_relayed(path, options) if address == RELAYED else super().connect(path, address, options)
+        )
         self._connections.add(connection)
         return connection
+
+    def _connect_relayed(self, path: str, options: Options) -> Connection:
+        has_received: threading.Event = threading.Event()
+        # The threads of the tunnel and of its watch must not keep an unused channel alive.
+        dial: Callable[[], socket.socket] = functools.partial(self._dial_relay, weakref.ref(self), path)
+        try:
+            address: str = open_tunnel(dial, has_received.set)
+        except OSError as error:
+            message: str = f"cannot create a socket for the relay to {path}: {error}; check TMPDIR"
+            raise make_error(message, grpc.StatusCode.UNAVAILABLE) from error
+        return self._open(path, address, options, lambda: is_frozen_behind(dial, has_received))
+
+    @staticmethod
+    def _dial_relay(reference: weakref.ref[RelayingDialer], path: str) -> socket.socket:
+        if (dialer := reference()) is None:
+            raise ConnectionError("the channel was freed")
+        return dialer._relay(path)
 
     def close(self) -> None:
         with GUARD.lock:

@@ -14,7 +14,7 @@ ACCEPT_TIMEOUT: float = 20.0
 PIECE_SIZE: int = 256 << 10
 
 
-def open_tunnel(dial: Callable[[], socket.socket]) -> str:
+def open_tunnel(dial: Callable[[], socket.socket], on_receive: Callable[[], None]) -> str:
     """Returns a private address for one connection, which leads to the socket from `dial`. Raises OSError."""
     with contextlib.ExitStack() as cleanup:
         folder: str = tempfile.mkdtemp(prefix="blocktree")
@@ -23,11 +23,16 @@ def open_tunnel(dial: Callable[[], socket.socket]) -> str:
         listener.bind(f"{folder}/s")
         listener.listen(1)
         listener.settimeout(ACCEPT_TIMEOUT)
-        threading.Thread(target=_serve, args=[listener, cleanup.pop_all(), dial], daemon=True).start()
+        threading.Thread(target=_serve, args=[listener, cleanup.pop_all(), dial, on_receive], daemon=True).start()
     return f"unix:{folder}/s"
 
 
-def _serve(listener: socket.socket, cleanup: contextlib.ExitStack, dial: Callable[[], socket.socket]) -> None:
+def _serve(
+    listener: socket.socket,
+    cleanup: contextlib.ExitStack,
+    dial: Callable[[], socket.socket],
+    on_receive: Callable[[], None],
+) -> None:
     # gRPC reports each failure, because its connection closes.
     with contextlib.suppress(OSError):
         with cleanup:
@@ -37,13 +42,14 @@ def _serve(listener: socket.socket, cleanup: contextlib.ExitStack, dial: Callabl
             far.settimeout(None)
             requests: threading.Thread = threading.Thread(target=_copy, args=[near, far], daemon=True)
             requests.start()
-            _copy(far, near)
+            _copy(far, near, on_receive)
             requests.join()
 
 
-def _copy(source: socket.socket, target: socket.socket) -> None:
+def _copy(source: socket.socket, target: socket.socket, on_receive: Callable[[], None] = lambda: None) -> None:
     with contextlib.suppress(OSError):
         while piece := source.recv(PIECE_SIZE):
+            on_receive()
             target.sendall(piece)
     # This also ends the other direction, after the bytes that have arrived.
     with contextlib.suppress(OSError):
