@@ -69,6 +69,32 @@ struct ExposureTests {
     }
   }
 
+  @Test("A silent connection gets a successor, and keeps its running call")
+  func silence() async throws {
+    let scratch = try Scratch()
+    let server = NamingServer("first", in: scratch)
+    try await server.start()
+    try await DaemonCluster.with(1) { cluster in
+      try await cluster.withClient { owner in
+        async let _ = server.expose(owner)
+        let caller: Profile = try cluster.profile
+        try await eventually { await Self.ask(as: caller).hasPrefix("first") }
+        let end: String = await Self.ask(as: caller) {
+          try await eventually {
+            cluster.pause(0)
+            try await Task.sleep(for: .seconds(7))
+            cluster.resume(0)
+            try await Task.sleep(for: .seconds(1))
+            let table: String = try await cluster.btrpc("services", "--scope", "/").joined()
+            return table.contains("stopping") && table.contains("serving")
+          }
+          server.stop()
+        }
+        #expect(end == "EXPOSED_CALL_BROKEN")
+      }
+    }
+  }
+
   /// Returns the server's answer, or the reason of the error.
   ///
   /// - Parameter interrupt: makes the call endless, and runs after its first answer.
