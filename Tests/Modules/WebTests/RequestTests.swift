@@ -124,6 +124,7 @@ struct TarEntryTests {
     #expect(try !isKnown([:]) && !isKnown(["if-none-match": #""1-6""#]))
     #expect(try isKnown(["if-modified-since": "Sun, 06 Nov 1994 08:49:37 GMT"]))
     #expect(try !isKnown(["if-modified-since": "Sun, 06 Nov 1994 08:49:36 GMT"]))
+    #expect(try !isKnown(["if-modified-since": "Sun, 06 Nov 1994 08:49:38 GMT"]))
     // The entity tag takes precedence.
     #expect(try !isKnown(["if-none-match": #""1-6""#, "if-modified-since": "Sun, 06 Nov 1994 08:49:37 GMT"]))
   }

@@ -20,6 +20,7 @@ package enum ReadCondition {
       return tags.split(separator: ",").contains { ["*", tag, "W/\(tag)"].contains(String($0.trimmed)) }
     }
     guard let date = request.headers["if-modified-since"].flatMap(HTTPDate.time) else { return false }
-    return modified.seconds <= date.seconds
+    // Uploads and restored versions keep their times, so other content can be older than the client's.
+    return modified.seconds == date.seconds
   }
 }
