@@ -159,9 +159,18 @@ struct DAVSite: Sendable {
       defer { withExtendedLifetime(place) {} }
       return await self.withErrorResponses(path) {
         // Finder sends chunks, and announces their sum. The trash makes more room for a known size.
-        let byteCount: UInt64? = content.byteCount ?? request.headers["x-expected-entity-length"].flatMap { UInt64($0) }
+        let announced: UInt64? = request.headers["x-expected-entity-length"].flatMap { UInt64($0) }
+        let byteCount: UInt64? = content.byteCount ?? announced
         let modified: Timestamp? = request.modifiedTime
-        let file: ChangedFile = try await changes.write(plan, modified: modified, byteCount: byteCount, content.send)
+        let file: ChangedFile = try await changes.write(plan, modified: modified, byteCount: byteCount) { writer in
+          var received: UInt64 = 0
+          try await content.forEach { part in
+            received += UInt64(part.readableBytes)
+            try await writer.write(Array(part.readableBytesView))
+          }
+          // Some proxies drop the chunks, and pass on a complete request without them.
+          guard received >= announced ?? 0 else { throw RequestContent.Incomplete() }
+        }
         var response = Response(status: file.isNew ? .created : .noContent, headers: [.eTag: file.info.entityTag])
         if modified != nil, let name = HTTPField.Name("X-OC-MTime") { response.headers[name] = "accepted" }
         return response

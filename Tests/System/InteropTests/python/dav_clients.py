@@ -41,6 +41,7 @@ SEQUENCES = {
         LOCK a 200 | Depth: 0 | Timeout: Second-600
         PUT ._a 201 | body attributes
         PUT a 204 | If: ({0}) | Transfer-Encoding: chunked | X-Expected-Entity-Length: 3 | body one
+        PUT a 400 | If: ({0}) | X-Expected-Entity-Length: 3
         UNLOCK a 204 | Lock-Token: {0}
         GET a 200 | has one$
     """,
