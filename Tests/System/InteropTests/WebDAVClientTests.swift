@@ -16,7 +16,8 @@ struct WebDAVClientTests {
       btnode run --dir node > ready &
       eventually grep -q ^ready ready
       for name in ann bob; do btrpc user add /$name --create-profile $name; done
-      btrpc mkdir /team
+      btrpc mkdir /team /open
+      btrpc chmod 777 /open
       btrpc share add /team /ann /bob
       btrpc --json login add /ann /bob > added
       btrpc web --listen \(host):7002 --behind-proxy --url https://files.example > served &

@@ -50,7 +50,7 @@ struct ProgramSaves: Sendable {
     guard present == nil || type == .directory, let former = present ?? self.formerFiles?.take(path),
       former.type == type
     else { return try await body(nil) }
-    do { return try await body(InheritedAccess(from: former, .all)) } catch {
+    do { return try await body(InheritedAccess(from: self.listingOwner(of: former), .all)) } catch {
       // The client may try again.
       self.formerFiles?.add(former, at: path)
       throw error
@@ -61,11 +61,23 @@ struct ProgramSaves: Sendable {
     guard self.formerFiles != nil, let name = path.name, let parent = path.parent else { return nil }
     return try await InheritedAccess.forTemporaryFile(named: name) { original in
       do {
-        return try await self.client.stat(self.names.stored(parent.appending(original)).text, followsLink: false)
+        let stored: WebPath = try await self.names.stored(parent.appending(original))
+        return self.listingOwner(of: try await self.client.stat(stored.text, followsLink: false))
       } catch let error where LookupFailure(error) != .unknown {
         return nil
       }
     }
+  }
+
+  /// Adds the owner to the access list of a file that a grantee saves, because the next version is the grantee's.
+  private func listingOwner(of former: FileInfo) -> FileInfo {
+    guard former.sharePermission == nil, !former.access.isEmpty, former.owner != self.client.profile.person else {
+      return former
+    }
+    var listed: FileInfo = former
+    listed.access.removeAll { !$0.isGroup && $0.path.utf8.elementsEqual(former.owner.utf8) }
+    listed.access.append(.init(path: former.owner, isGroup: false, permission: UInt8(former.mode.rawValue >> 6 & 7)))
+    return listed
   }
 
   private func set(_ changes: AttributeChanges, at path: WebPath) async throws {

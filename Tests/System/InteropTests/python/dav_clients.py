@@ -60,6 +60,16 @@ SEQUENCES = {
         $ versions {dir}/\xe9t\xe9/\xe9t\xe9 --show last | one
         page GET /raw{dir}/{mixed}/{nfd} 200 | has two$
     """,
+    "unshared-grantee-saves": """
+        PUT a 201 | body one
+        $ chmod 777 {dir}
+        $ chmod 600 {dir}/a
+        $ grant {dir}/a /bob --permission rw
+        bob PUT new 201 | body two
+        bob MOVE a 201 | to old.tmp
+        bob MOVE new 201 | to a
+        GET a 200 | has two$
+    """,
     "explorer-copies": """
         OPTIONS / 200 | has (?i)dav: 1, 2
         PROPFIND a 404 | Depth: 0 | Translate: f
@@ -296,7 +306,7 @@ def main():
     for name, lines in SEQUENCES.items():
         tokens = []
         for line in ["MKCOL /dav{dir} 201", *lines.strip().splitlines()]:
-            replay(line.strip(), f"/team/{name}", tokens, senders)
+            replay(line.strip(), f"/open/{name}" if name.startswith("unshared") else f"/team/{name}", tokens, senders)
 
 
 if __name__ == "__main__":
