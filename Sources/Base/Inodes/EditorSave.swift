@@ -37,10 +37,15 @@ package enum EditorSave {
     return name.hasSuffix(former[dot...]) && name.first != "." && name.first != "~"
   }
 
+  /// The document that macOS saves through a file or folder, such as `a.rtf` for `a.rtf.sb-1f-Ab`.
+  package static func document(ofMacOSTemporary name: String) -> Substring? {
+    name.lastIndex(of: ".").flatMap { name[$0...].hasPrefix(Self.macOSMarker) ? name[..<$0] : nil }
+  }
+
   private static func stem(ofTemporary name: String) -> Substring? {
     if let suffix = Self.temporarySuffixes.first(where: { name.suffix($0.count).lowercased() == $0 }) {
       return name.dropLast(suffix.count)
     }
-    return name.lastIndex(of: ".").flatMap { name[$0...].hasPrefix(Self.macOSMarker) ? name[..<$0] : nil }
+    return self.document(ofMacOSTemporary: name)
   }
 }

@@ -27,6 +27,11 @@ package struct InheritedAccess: Sendable {
     return nil
   }
 
+  /// The name of the document whose rules apply to a temporary file or folder of macOS; nil for other names.
+  package static func document(ofMacOSTemporary name: String) -> String? {
+    EditorSave.document(ofMacOSTemporary: name).map { String($0) }
+  }
+
   /// The changes for a file that has rules of its own; nil if nothing changes.
   package func changes(for info: FileInfo) -> AttributeChanges? {
     info.changesFromReplacedFile(replacing: self.former, inheriting: self.inheritance)

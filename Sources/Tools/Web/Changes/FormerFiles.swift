@@ -1,21 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Support
 private import Synchronization
 
 /// Files that the programs of one person have recently renamed or removed.
 final class FormerFiles: Sendable {
   /// Directories are compared by their bytes, and names in any Unicode form.
-  private struct Location: Hashable {
+  private struct Location: Hashable, Sendable {
     let directory: WebPath
     let name: String
 
     init(_ path: WebPath) { (self.directory, self.name) = (path.parent ?? .root, path.name ?? "") }
   }
 
+  /// A file or folder that a program has moved out of the way of its next version.
+  struct Aside: Sendable {
+    let original: WebPath
+    let path: WebPath
+    var info: FileInfo
+  }
+
+  private static let asideCountMax: Int = 256
+
+  /// These do not expire, because a client can lose its network in the middle of a save.
+  private let asides: Mutex<ApproximateLRUCache<Location, Aside>> = Mutex(.init(bytesMax: FormerFiles.asideCountMax))
   private let files: Mutex<ReplacedFileCandidates<Location>> = Mutex(ReplacedFileCandidates())
 
   func add(_ info: FileInfo, at path: WebPath) { self.files.withLock { $0.add(info, at: Location(path), now: .now) } }
+
+  /// Ignores a move to a name that a person may have chosen.
+  func noteMove(of info: FileInfo, from original: WebPath, to path: WebPath) {
+    let isByMacOS: Bool = [path, path.parent ?? .root].contains {
+      $0.macOSDocument.map { Location($0) } == Location(original)
+    }
+    let isByWindows: Bool = path.parent == original.parent && path.name?.lowercased().hasSuffix(".tmp") == true
+    guard isByMacOS || isByWindows && info.type == .file else { return }
+    let aside: Aside = Aside(original: original, path: path, info: info)
+    self.asides.withLock { $0.insert(aside, for: Location(original), byteCount: 1) }
+  }
+
+  func aside(of path: WebPath) -> Aside? { self.asides.withLock { $0.value(for: Location(path)) } }
+
+  func forgetAside(of path: WebPath) { self.asides.withLock { $0.remove(Location(path)) } }
 
   /// Call this when another file gets the name.
   func take(_ path: WebPath) -> FileInfo? { self.files.withLock { $0.take(Location(path), now: .now) } }
@@ -23,5 +50,14 @@ final class FormerFiles: Sendable {
   /// The path as it was stored; nil if no file has left it.
   func spelling(of path: WebPath) -> WebPath? {
     self.files.withLock { $0.place(equalTo: Location(path), now: .now) }.map { $0.directory.appending($0.name) }
+      ?? self.aside(of: path)?.original
+  }
+}
+
+extension WebPath {
+  /// The document beside this temporary file or folder of macOS; nil for other names.
+  var macOSDocument: WebPath? {
+    guard let name = InheritedAccess.document(ofMacOSTemporary: self.name ?? ""), !name.isEmpty else { return nil }
+    return self.parent?.appending(name)
   }
 }

@@ -47,14 +47,28 @@ struct ProgramSaves: Sendable {
   private func withFormerVersion<Result>(
     of type: FileType, at path: WebPath, _ present: FileInfo?, _ body: (InheritedAccess?) async throws -> Result
   ) async throws -> Result {
-    guard present == nil || type == .directory, let former = present ?? self.formerFiles?.take(path),
-      former.type == type
-    else { return try await body(nil) }
-    do { return try await body(InheritedAccess(from: self.listingOwner(of: former), .all)) } catch {
+    guard present == nil || type == .directory else { return try await body(nil) }
+    var found: FileInfo? = present ?? self.formerFiles?.take(path)
+    if found == nil { found = try await self.aside(of: path)?.info }
+    guard let former = found, former.type == type else { return try await body(nil) }
+    do {
+      let result: Result = try await body(InheritedAccess(from: self.listingOwner(of: former), .all))
+      self.formerFiles?.forgetAside(of: path)
+      return result
+    } catch {
       // The client may try again.
       self.formerFiles?.add(former, at: path)
       throw error
     }
+  }
+
+  /// The former version of a path, if it still lies where a program has put it.
+  func aside(of path: WebPath) async throws -> FormerFiles.Aside? {
+    guard var aside = self.formerFiles?.aside(of: path),
+      let info = try await self.client.statIfExists(aside.path, followsLink: false), info.id == aside.info.id
+    else { return nil }
+    aside.info = info
+    return aside
   }
 
   private func access(ofTemporary path: WebPath) async throws -> InheritedAccess? {

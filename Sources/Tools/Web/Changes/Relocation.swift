@@ -24,6 +24,10 @@ struct Relocation: Sendable {
   func move(to wanted: WebPath, _ conflict: NameConflict) async throws -> ChangedFile {
     if try await self.isSourceEntry(wanted) { return try await self.respell(as: wanted) }
     let (path, present): (WebPath, FileInfo?) = try await self.target(wanted, conflict)
+    // macOS is about to put another folder in the place of this one.
+    if self.info.share?.isAutomatic == false, (path.macOSDocument ?? path.parent?.macOSDocument) != nil {
+      throw ChangeError.endsShare
+    }
     let change: DAVLocks.Change = DAVLocks.Change(to: path, changesName: true)
     return try await self.changes.locks.during(DAVLocks.Change(to: self.source, changesName: true), change) {
       if present == nil { try await self.changes.requireNoOtherForm(change) }
@@ -31,6 +35,7 @@ struct Relocation: Sendable {
         try await self.rename(to: path, over: present)
       }
       self.changes.noteVacated(self.source, by: self.info)
+      self.changes.saves.formerFiles?.noteMove(of: self.info, from: self.source, to: path)
       return self.finish(moved, at: path, over: present)
     }
   }

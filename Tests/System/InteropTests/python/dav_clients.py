@@ -70,6 +70,18 @@ SEQUENCES = {
         bob MOVE new 201 | to a
         GET a 200 | has two$
     """,
+    "unshared-mac-saves-a-package": """
+        MKCOL a 201
+        $ chmod 700 {dir}/a
+        MKCOL a.sb-1 201
+        MKCOL a.sb-1/a 201
+        PUT a.sb-1/a/text 201 | body two
+        MOVE a 201 | to a.sb-2
+        MOVE a.sb-1/a 201 | to a
+        bob GET a/text 403
+        $ share add {dir}/a /bob
+        MOVE a 409 | to a.sb-3
+    """,
     "explorer-copies": """
         OPTIONS / 200 | has (?i)dav: 1, 2
         PROPFIND a 404 | Depth: 0 | Translate: f
