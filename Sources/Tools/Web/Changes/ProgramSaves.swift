@@ -43,6 +43,15 @@ struct ProgramSaves: Sendable {
     }
   }
 
+  /// Closes the folder in which macOS writes the next version of a private package, which is a folder itself.
+  func mode(ofNewDirectory path: WebPath) async throws -> FileMode {
+    guard let document = path.macOSDocument,
+      let info = try await self.client.statIfExists(self.names.stored(document), followsLink: false),
+      info.type == .directory, info.initialCopyMode.rawValue & 0o005 != 0o005
+    else { return 0o755 }
+    return 0o700
+  }
+
   /// Passes nil for a file that replaces a present one, because the domain handles that.
   private func withFormerVersion<Result>(
     of type: FileType, at path: WebPath, _ present: FileInfo?, _ body: (InheritedAccess?) async throws -> Result
@@ -72,7 +81,9 @@ struct ProgramSaves: Sendable {
   }
 
   private func access(ofTemporary path: WebPath) async throws -> InheritedAccess? {
-    guard self.formerFiles != nil, let name = path.name, let parent = path.parent else { return nil }
+    let folder: WebPath = path.parent ?? .root
+    let temporary: WebPath = folder.macOSDocument == nil ? path : folder
+    guard self.formerFiles != nil, let name = temporary.name, let parent = temporary.parent else { return nil }
     return try await InheritedAccess.forTemporaryFile(named: name) { original in
       do {
         let stored: WebPath = try await self.names.stored(parent.appending(original))

@@ -76,11 +76,19 @@ SEQUENCES = {
         MKCOL a.sb-1 201
         MKCOL a.sb-1/a 201
         PUT a.sb-1/a/text 201 | body two
+        bob GET a.sb-1/a/text 403
         MOVE a 201 | to a.sb-2
         MOVE a.sb-1/a 201 | to a
         bob GET a/text 403
         $ share add {dir}/a /bob
         MOVE a 409 | to a.sb-3
+    """,
+    "unshared-word-saves-on-a-mac": """
+        PUT a 201 | body one
+        $ chmod 600 {dir}/a
+        MKCOL a.sb-1 201
+        PUT a.sb-1/.~WRD1 201 | body two
+        bob GET a.sb-1/.~WRD1 403
     """,
     "explorer-copies": """
         OPTIONS / 200 | has (?i)dav: 1, 2
