@@ -31,8 +31,9 @@ struct Relocation: Sendable {
     let change: DAVLocks.Change = DAVLocks.Change(to: path, changesName: true)
     return try await self.changes.locks.during(DAVLocks.Change(to: self.source, changesName: true), change) {
       if present == nil { try await self.changes.requireNoOtherForm(change) }
-      let moved: FileInfo = try await self.changes.saves.move(self.info, from: self.source, to: path, over: present) {
-        try await self.rename(to: path, over: present)
+      let replaced: FileInfo? = try await present == nil ? self.returnFormerVersion(to: path) : present
+      let moved: FileInfo = try await self.changes.saves.move(self.info, from: self.source, to: path, over: replaced) {
+        try await self.rename(to: path, over: replaced)
       }
       self.changes.noteVacated(self.source, by: self.info)
       self.changes.saves.formerFiles?.noteMove(of: self.info, from: self.source, to: path)
@@ -112,6 +113,27 @@ struct Relocation: Sendable {
       self.changes.locks.table.removeLocks(atOrBelow: self.source)
       return ChangedFile(path: path, info: moved, isNew: true)
     }
+  }
+
+  /// Word for macOS moves a document into a temporary folder, where versions and links cannot pass to the next one.
+  /// Moves it back to be replaced, and leaves a copy for the program.
+  ///
+  /// - Returns: nil if the path is still free.
+  private func returnFormerVersion(to path: WebPath) async throws -> FileInfo? {
+    guard self.info.type == .file, self.source.parent?.macOSDocument != nil,
+      let aside = try await self.changes.saves.aside(of: path), aside.path.parent != path.parent,
+      aside.info.type == .file, aside.info.id != self.info.id
+    else { return nil }
+    let former: FileInfo = try await self.client.rename(aside.path.text, to: path.text, replaces: false)
+    do {
+      try await self.trees.copy(path.text, to: aside.path.text, replaces: false)
+    } catch {
+      // The save must also succeed without room for the copy.
+      _ = try await self.client.rename(path.text, to: aside.path.text, replaces: false)
+      return nil
+    }
+    self.changes.saves.formerFiles?.forgetAside(of: path)
+    return former
   }
 
   private func rename(to path: WebPath, over present: FileInfo?) async throws -> FileInfo {

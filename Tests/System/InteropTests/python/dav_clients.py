@@ -89,6 +89,12 @@ SEQUENCES = {
         MKCOL a.sb-1 201
         PUT a.sb-1/.~WRD1 201 | body two
         bob GET a.sb-1/.~WRD1 403
+        MOVE a 201 | to a.sb-1/~WRL2
+        MOVE a.sb-1/.~WRD1 201 | to a | Overwrite: F
+        GET a.sb-1/~WRL2 200 | has one$
+        DELETE a.sb-1 204
+        bob GET a 403
+        $ --profile ann versions {dir}/a --show last | one
     """,
     "explorer-copies": """
         OPTIONS / 200 | has (?i)dav: 1, 2
