@@ -208,6 +208,7 @@ struct WebLinksTests {
       for save in [
         "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f a.tmp,mv n f", "put n,swap n f,rm n",
         "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put n,rm f,mv n f", "put f,forget f", "put f",
+        "put f.tmp,wait,rm f,mv f.tmp f",
       ] {
         try await run(save)
         #expect(try await made.opens(in: files), "\(save)")

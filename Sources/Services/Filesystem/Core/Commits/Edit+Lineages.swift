@@ -62,8 +62,9 @@ extension Edit {
       if let aside = save.temporaryName {
         if try await self.entry(aside, in: directory)?.fileID == save.vacated.file { return save.vacated.lineage }
       } else if !isNew, file.fileID != save.vacated.file, attributes.rules.owner == save.caller,
-        attributes.created <= save.time, EditorSave.areClose(attributes.created, save.time),
-        self.vacatedNames.contains(where: { $0.file == file.fileID })
+        attributes.created <= save.time, let source = self.vacatedNames.first(where: { $0.file == file.fileID }),
+        EditorSave.areClose(attributes.created, save.time)
+          || EditorSave.originalNames(ofTemporary: source.location.name.description).contains(name.description)
       {
         return save.vacated.lineage
       }
