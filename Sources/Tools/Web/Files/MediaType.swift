@@ -32,7 +32,9 @@ package enum MediaType {
   ]
 
   private static func fileExtension(_ name: String) -> String {
-    name.utf8.lastIndex(of: UInt8(ascii: ".")).map { String(name[$0...].dropFirst()).lowercased() } ?? ""
+    // Finder stores the attributes of `a.jpg` in `._a.jpg`.
+    if name.hasPrefix("._") { return "" }
+    return name.utf8.lastIndex(of: UInt8(ascii: ".")).map { String(name[$0...].dropFirst()).lowercased() } ?? ""
   }
 
   /// Nil if browsers cannot display the file as a picture.

@@ -50,7 +50,7 @@ package struct FolderIndex: Sendable {
       query: query, entries: sorted[positions].map(self.entry), positions: positions, pageCount: starts.count,
       nameCount: names.count, digest: self.isTruncated ? nil : NamesDigest(names.map { $0.name }),
       isMostlyPictures: 2 * self.described.count { $0.type == .file && MediaType.hasThumbnail($0.name) }
-        > self.described.count)
+        > self.described.count { !$0.name.hasPrefix(".") })
   }
 
   private func entry(at index: Int) -> DirectoryEntry {

@@ -40,6 +40,8 @@ SEQUENCES = {
         PUT a 201
         LOCK a 200 | Depth: 0 | Timeout: Second-600
         PUT ._a 201 | body attributes
+        PUT ._a.jpg 201 | body attributes
+        GET ._a.jpg 200 | has application/octet-stream
         PUT a 204 | If: ({0}) | Transfer-Encoding: chunked | X-Expected-Entity-Length: 3 | body one
         PUT a 400 | If: ({0}) | X-Expected-Entity-Length: 3
         UNLOCK a 204 | Lock-Token: {0}
