@@ -32,7 +32,7 @@ struct FolderPageTests {
   func naturalOrder() throws {
     let names = [
       "0", "9", "10", "99999999999999999999", "100000000000000000000", "a.jpg", "a (2).jpg", "a (10).jpg", "Äpfel", "B",
-      "b", "IMG_02", "IMG_2", "img_3", "IMG_10", "v1.9", "v1.10", "日本",
+      "b", "IMG_02", "IMG_2", "img_3", "IMG_10", "v1.9", "v1.10", "日本", "._a.jpg",
     ]
     #expect(try page(names.reversed().map { listed($0) }, "").entries.map(\.name) == names)
   }

@@ -10,10 +10,12 @@ struct ListedName: Sendable {
   /// The size or time, if the order needs it.
   private let measure: Int64
   private let naturalKey: String
+  private let isFromFinder: Bool
 
   init(_ entry: DirectoryEntry, order: ListingQuery.Order) {
     (self.name, self.id, self.type) = (entry.name, entry.id, entry.type)
     self.naturalKey = Self.naturalKey(entry.name)
+    self.isFromFinder = entry.name.hasPrefix("._") || entry.name == ".DS_Store"
     self.measure =
       switch order {
       case .name: 0
@@ -23,9 +25,10 @@ struct ListedName: Sendable {
       }
   }
 
-  /// Directories come first in both directions.
+  /// Directories come first in both directions, and Finder's own files last.
   func precedes(_ other: ListedName, isReversed: Bool) -> Bool {
     if self.isDirectory != other.isDirectory { return self.isDirectory }
+    if self.isFromFinder != other.isFromFinder { return other.isFromFinder }
     return isReversed ? other.precedes(self) : self.precedes(other)
   }
 
