@@ -236,6 +236,12 @@ SEQUENCES = {
         MOVE {nfc} 201 | to here/{nfd}
         $ cat {dir}/e\u0301te\u0301 | one
     """,
+    "link-stops-at-a-share": """
+        MKCOL gifts 201
+        $ share add {dir}/gifts /bob
+        page POST /links{dir} 200 | body days=7
+        page GET /files{dir}/ 200 | has >/bob, /owner</td>
+    """,
     "free-space": """
         MKCOL a 201
         $ quota set {dir}/a 1M
