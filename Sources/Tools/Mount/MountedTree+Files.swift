@@ -54,7 +54,7 @@ extension MountedTree {
       throw MountErrno(ESTALE)
     }
     do {
-      let opened = try await self.opened(node, flags: flags)
+      let opened = try await self.opened(node, flags: flags, by: thread)
       if flags & O_ACCMODE != O_WRONLY, flags & O_TRUNC == 0 {
         try self.refuseOnceIfShrunk(node, opened.handle, by: thread)
         await self.notifyKernelOfGrowth(of: node)
@@ -80,7 +80,7 @@ extension MountedTree {
     throw MountErrno(ESTALE)
   }
 
-  private func opened(_ node: FUSENode, flags: Int32) async throws -> FUSEOpenReply {
+  private func opened(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEOpenReply {
     // Store pending changes first: they may include the mode that decides about this request.
     await self.waitForWrites(node)
     if !flags.allowsWriting, flags & O_APPEND == 0, !self.state.withLock({ $0.files.isOpenForAppending(node) }) {
@@ -88,7 +88,12 @@ extension MountedTree {
       if let opened = try await self.openSmallFile(node) { return opened }
     }
     let asked = ContinuousClock.now
-    let file = try await self.open(node, writes: flags.allowsWriting)
+    let file: Tree.File =
+      if flags.allowsWriting, self.timedLeases != nil, self.state.withLock({ $0.openRetries.canRetry(thread) }) {
+        try await self.openForWritingAtCachedPath(node)
+      } else {
+        try await self.open(node, writes: flags.allowsWriting)
+      }
     do {
       var info = file.infoAtOpening
       var formerContent: FormerContent?
@@ -152,11 +157,24 @@ extension MountedTree {
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.registerOpeningsInDomain(node) }
   }
 
+  /// Throws ESTALE unless the cached path still leads to the file. Another machine may have renamed it to keep it.
+  private func openForWritingAtCachedPath(_ node: FUSENode) async throws -> Tree.File {
+    let path: TreePath = try self.path(of: node).path
+    do {
+      return try await self.open(node, at: PathAndFileID(path), writes: true)
+    } catch let error as BlocktreeError where !error.isOutage {
+      // The error may concern another file. The kernel's second attempt goes by id.
+      throw MountErrno(ESTALE)
+    }
+  }
+
   /// Opens exactly the file that the kernel means, even if another one has its name now.
   ///
   /// - Parameter former: an opening that was lost with its process, whose rights still apply; nil for none.
-  private func open(_ node: FUSENode, writes: Bool, after former: Tree.File? = nil) async throws -> Tree.File {
-    let path = try self.path(of: node)
+  private func open(_ node: FUSENode, at place: PathAndFileID? = nil, writes: Bool, after former: Tree.File? = nil)
+    async throws -> Tree.File
+  {
+    let path: PathAndFileID = try place ?? self.path(of: node)
     let known: FileInfo? = self.state.withLock { $0.files.latestInfo(node) }
     let file =
       if let former {
@@ -165,7 +183,9 @@ extension MountedTree {
         try await self.tree.open(path, writes: writes, creation: nil)
       }
     // Programs must not continue in a file that has lost changes which they have seen.
-    if let known, known.version > 0, !file.isOfflineCopy, file.infoAtOpening.contradicts(earlier: known) {
+    if let known, known.version > 0, known.id == file.infoAtOpening.id, !file.isOfflineCopy,
+      file.infoAtOpening.contradicts(earlier: known)
+    {
       self.state.withLock { $0.nodes.retire(node) }
     }
     do { try self.requireSameFile(node, file.infoAtOpening) } catch {

@@ -127,6 +127,20 @@ struct CachedMountTests {
     }
   }
 
+  @Test("A cached name does not let a program empty a file that another machine has renamed")
+  func renamed() async throws {
+    try await Mounted.run(cacheTime: Self.long) { mount in
+      let file = try await mount.create("f", O_WRONLY)
+      try await mount.write(file, "text", at: 0)
+      try await Self.release(file, mount)
+      try await mount.tree.rename(TreePath(parsing: "/f"), to: TreePath(parsing: "/kept"), replaces: false)
+      let open = FUSEOperation.open(flags: O_WRONLY | O_TRUNC, clearsSetID: false)
+      #expect(await mount.ask(open, in: file.node, by: 7) == .failed(ESTALE))
+      #expect(await Self.lookUp("f", mount, in: .root) == .failed(ENOENT))
+      #expect(try mount.tree.content("/kept") == Array("text".utf8))
+    }
+  }
+
   @Test("A new file takes two requests, its first read one, further reads none, and its removal one")
   func questions() async throws {
     try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in

@@ -19,7 +19,7 @@ struct OpenRetries: Sendable {
     switch reply {
     case .failed(ESTALE) where self.canRetry(thread):
       self.threads = self.threads.suffix(Self.countMax - 1) + [thread]
-    case .opened, .created, .failed(ENOENT): self.threads.removeAll { $0 == thread }
+    case .opened, .created, .failed(ENOENT), .failed(EACCES): self.threads.removeAll { $0 == thread }
     default: break
     }
   }
