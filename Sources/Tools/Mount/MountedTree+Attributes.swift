@@ -300,6 +300,7 @@ extension MountedTree {
 
   private func truncate(_ node: FUSENode, _ handle: FUSEHandle?, to size: UInt64) async throws -> FileInfo {
     if let handle, let opening = self.state.withLock({ $0.files[handle] }) {
+      if size == 0 { try await self.keepContent(beforeEmptying: opening) }
       let change = OpenFileChange()
       return try await opening.file.use { try await $0.truncate(to: size, as: change) }
     }

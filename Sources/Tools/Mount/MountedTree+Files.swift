@@ -96,7 +96,9 @@ extension MountedTree {
       }
     do {
       var info = file.infoAtOpening
-      var formerContent: FormerContent?
+      // Databases open their journals for reading, too. An emptied journal must never come back.
+      let formerContent: FormerContent? =
+        flags & O_TRUNC != 0 || flags & O_ACCMODE == O_WRONLY ? FormerContent(self.cacheMemoryUsage) : nil
       if flags & O_TRUNC != 0 {
         await self.waitForWrites(node)
         let limits: [SpaceLimit] = await self.scarceLimits(of: node, info)
@@ -104,7 +106,7 @@ extension MountedTree {
         if try await self.trashContentBeforeTruncating(of: node, info, isRequired: self.exceedsOwnQuota(info, limits)) {
           throw MountErrno(ESTALE)
         }
-        if !limits.isEmpty { formerContent = await self.formerContent(of: file, info) }
+        if !limits.isEmpty { formerContent?.beginSave(keeping: await self.formerContent(of: file, info)) }
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
       self.timedLeases?.recordChange(info, asked: asked)
@@ -316,7 +318,7 @@ extension MountedTree {
     // the way, and ignores errors.
     if writes.hasWritesOrFailure {
       // Near a quota, a program that overwrites a file must learn whether the former content is back.
-      let storesLater = self.options.closesBeforeStoring && opening.formerContent == nil && !isMove
+      let storesLater = self.options.closesBeforeStoring && opening.formerContent?.wasKept != true && !isMove
       do { try await storesLater ? writes.flushInBackground() : writes.flushReportingFailure(forgets: false) } catch {
         failure = error
       }

@@ -322,6 +322,21 @@ struct MountedTreeTests {
       #expect(try await close(refused) == .failed(EDQUOT))
       #expect(try mount.tree.content("/f") == Array("old text".utf8))
 
+      // This program empties the file after opening it, while another one reads it.
+      let modified = try mount.tree.info("/f").modified
+      let (reader, sort) = (try await mount.open(first.node, O_RDONLY), try await mount.open(first.node, O_WRONLY))
+      var emptying = FUSEAttributeChange()
+      (emptying.size, emptying.handle) = (0, sort.handle)
+      _ = try await mount.attributes(.setattr(emptying), of: sort.node)
+      mount.tree.fail("file.write", refusal)
+      try await mount.write(sort, "a new and longer text", at: 0)
+      #expect(await mount.ask(.flush(sort.handle, .init(rawValue: 1)), in: sort.node) == .failed(EDQUOT))
+      for _ in 0..<2 { try? await mount.write(sort, "more", at: 21) }
+      _ = await mount.ask(.release(reader.handle, flags: O_RDONLY, flock: nil), in: reader.node)
+      #expect(try await close(sort) == .failed(EDQUOT))
+      #expect(try mount.tree.content("/f") == Array("old text".utf8))
+      #expect(try mount.tree.info("/f").modified == modified)
+
       // This program writes something shorter after the error.
       let continued = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       mount.tree.fail("file.write", refusal)

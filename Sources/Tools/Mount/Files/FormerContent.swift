@@ -7,53 +7,79 @@ private import Synchronization
 /// The content of a file that a program has emptied, to write it again. It is stored again if there is no space for the
 /// new content. Otherwise, a failed `cp` would destroy both.
 final class FormerContent: Sendable {
-  private struct State {
-    var bytes: [UInt8]?
-    /// Whether there was no space for the last bytes that the program has written.
-    var lacksSpace = false
+  struct Content: Sendable {
+    let bytes: [UInt8]
+    let modified: Timestamp
   }
 
-  private let state: Mutex<State>
-  private let memoryUsage: MemoryUsage
-  private let emptiedAt = ContinuousClock.now
+  private struct State {
+    var content: Content?
+    /// Nil unless there was no space for bytes that the program has written.
+    var refusal: BlocktreeError?
+    /// Nil if no content was kept.
+    var emptiedAt: ContinuousClock.Instant?
+    var hasWrites: Bool = false
+    var isRestored: Bool = false
+  }
 
-  init(_ bytes: [UInt8], _ memoryUsage: MemoryUsage) {
-    self.state = Mutex(State(bytes: bytes))
-    self.memoryUsage = memoryUsage
-    memoryUsage.add(bytes.count)
+  private let state: Mutex<State> = Mutex(State())
+  private let memoryUsage: MemoryUsage
+
+  init(_ memoryUsage: MemoryUsage) { self.memoryUsage = memoryUsage }
+
+  var wasKept: Bool { self.state.withLock { $0.emptiedAt != nil } }
+
+  /// Whether the file has no bytes from this opening, so that emptying it begins a save.
+  var isBeforeSave: Bool { self.state.withLock { $0.isRestored || !$0.hasWrites && $0.emptiedAt == nil } }
+
+  /// - Parameter content: nil if the former content needs no protection, or cannot get it.
+  func beginSave(keeping content: Content?) {
+    _ = self.take()
+    self.memoryUsage.add(content?.bytes.count ?? 0)
+    self.state.withLock { $0 = State(content: content, emptiedAt: content == nil ? nil : ContinuousClock.now) }
   }
 
   deinit { _ = self.take() }
 
   /// Stores new content with the given function, and notes whether there was space for it.
   func recordingResult(_ store: () async throws -> Void) async throws {
-    let hadFailed = self.state.withLock { $0.lacksSpace }
+    let (refusal, isRestored) = self.state.withLock { state -> (BlocktreeError?, Bool) in
+      state.hasWrites = true
+      return (state.refusal, state.isRestored)
+    }
+    // Further programs that share the opening would write into the former content.
+    if isRestored, let refusal { throw refusal }
     do { try await store() } catch {
       if let error = error as? BlocktreeError, [.limitReached, .noSpace].contains(error.reason) {
-        self.state.withLock { $0.lacksSpace = true }
+        self.state.withLock { $0.refusal = error }
       }
       throw error
     }
     // The program has continued after the error, so its content counts.
-    if hadFailed { _ = self.take() }
+    if refusal != nil { _ = self.take() }
   }
 
   /// Returns the content, once, if there was no space for the new one.
-  func takeIfSpaceIsLacking() -> [UInt8]? { self.state.withLock { $0.lacksSpace } ? self.take() : nil }
+  func takeIfSpaceIsLacking() -> Content? {
+    guard self.state.withLock({ $0.refusal != nil }), let content = self.take() else { return nil }
+    self.state.withLock { $0.isRestored = true }
+    return content
+  }
 
   /// Drops the content some time after the file was emptied. A file that is written for longer, such as a log, may be
   /// worth more than the former content, even if it is incomplete.
   func dropIfOld() {
-    if ContinuousClock.now - self.emptiedAt > MountLimits.formerContentKeptTime { _ = self.take() }
+    guard let emptiedAt = self.state.withLock({ $0.emptiedAt }) else { return }
+    if ContinuousClock.now - emptiedAt > MountLimits.formerContentKeptTime { _ = self.take() }
   }
 
-  private func take() -> [UInt8]? {
-    let bytes = self.state.withLock { state in
-      defer { state.bytes = nil }
-      return state.bytes
+  private func take() -> Content? {
+    let content: Content? = self.state.withLock { state in
+      defer { state.content = nil }
+      return state.content
     }
-    self.memoryUsage.add(-(bytes?.count ?? 0))
-    return bytes
+    self.memoryUsage.add(-(content?.bytes.count ?? 0))
+    return content
   }
 }
 
@@ -80,7 +106,7 @@ extension MountedTree {
   }
 
   /// Reads a file that a program is about to empty; nil if it is too large.
-  func formerContent(of file: Tree.File, _ info: FileInfo) async -> FormerContent? {
+  func formerContent(of file: Tree.File, _ info: FileInfo) async -> FormerContent.Content? {
     guard info.size <= MountLimits.formerContentSizeMax,
       info.size <= UInt64(max(self.cacheMemoryUsage.remainingByteCount, 0))
     else { return nil }
@@ -91,16 +117,31 @@ extension MountedTree {
       else { return nil }
       bytes += piece.bytes
     }
-    return FormerContent(bytes, self.cacheMemoryUsage)
+    return FormerContent.Content(bytes: bytes, modified: info.modified)
+  }
+
+  /// Keeps the content for programs such as `sort -o` and Vim, which empty a file only after opening it.
+  func keepContent(beforeEmptying opening: Opening) async throws {
+    let node: FUSENode = opening.file.node
+    guard let formerContent = opening.formerContent, formerContent.isBeforeSave,
+      let info = self.state.withLock({ $0.files.latestInfo(node) })
+    else { return }
+    var content: FormerContent.Content?
+    if await !self.scarceLimits(of: node, info).isEmpty {
+      content = try await opening.file.use { file in try await self.formerContent(of: file, file.describe()) }
+    }
+    formerContent.beginSave(keeping: content)
   }
 
   /// Stores the former content of a file again, if there was no space for what a program has written instead.
   func restoreFormerContent(_ opening: Opening) async {
     let node = opening.file.node
-    // If other programs have the file open, they may have written something else.
-    guard let formerContent = opening.formerContent, self.state.withLock({ $0.files.all(of: node).count }) == 1,
-      let bytes = formerContent.takeIfSpaceIsLacking()
+    // Other writers may have written something else.
+    guard let formerContent = opening.formerContent,
+      self.state.withLock({ $0.files.all(of: node) }).filter(\.file.isOpenForWriting).count == 1,
+      let content = formerContent.takeIfSpaceIsLacking()
     else { return }
+    let bytes: [UInt8] = content.bytes
     do {
       let asked = ContinuousClock.now
       var restored: FileInfo?
@@ -115,7 +156,10 @@ extension MountedTree {
         let change = OpenFileChange()
         restored = try await opening.file.use { try await $0.truncate(to: UInt64(bytes.count), as: change) }
       }
-      guard let restored else { return }
+      // With a new time, `cp -u` and `make` would take the former content for the new one.
+      let (times, change) = (AttributeChanges(modified: content.modified), OpenFileChange())
+      let dated: FileInfo? = try? await opening.file.use { try await $0.setAttributes(times, as: change) }
+      guard let restored = dated ?? restored else { return }
       self.recordNewVersion(restored)
       self.timedLeases?.recordChange(restored, asked: asked)
     } catch {
