@@ -106,6 +106,7 @@ extension MountedTree {
         if try await self.trashContentBeforeTruncating(of: node, info, isRequired: self.exceedsOwnQuota(info, limits)) {
           throw MountErrno(ESTALE)
         }
+        try await self.requireRoomToRestore(file, info, within: limits)
         if !limits.isEmpty { formerContent?.beginSave(keeping: await self.formerContent(of: file, info)) }
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }

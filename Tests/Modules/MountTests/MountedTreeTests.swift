@@ -344,6 +344,10 @@ struct MountedTreeTests {
       #expect(await mount.ask(.fsync(continued.handle, dataOnly: false), in: continued.node) == .failed(EDQUOT))
       try await mount.write(continued, "new", at: 0)
       #expect(try await close(continued) == .done)
+
+      mount.tree.status.withLock { $0.limits = [SpaceLimit(.directory("/"), byteCountMax: 1, usedByteCount: 8)] }
+      mount.tree.fail("file.write", refusal)
+      #expect(await mount.ask(.open(flags: O_WRONLY | O_TRUNC, clearsSetID: false), in: first.node) == .failed(EDQUOT))
       #expect(try mount.tree.content("/f") == Array("new".utf8))
     }
   }

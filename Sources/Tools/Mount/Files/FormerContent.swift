@@ -105,6 +105,15 @@ extension MountedTree {
       && limits.contains { if case .owner = $0.scope { $0.availableByteCount < info.size } else { false } }
   }
 
+  /// Throws if a limit is exceeded, because then not even the former content could be stored again.
+  func requireRoomToRestore(_ file: Tree.File, _ info: FileInfo, within limits: [SpaceLimit]) async throws {
+    guard limits.contains(where: { $0.usedByteCount > $0.byteCountMax }) else { return }
+    // Only a write to a new sector tells whether the trash can make room.
+    let offset: UInt64 = info.size &+ UInt64(MountLimits.transferByteCountMax)
+    _ = try await file.write([1], at: offset, setting: WrittenAttributes(), as: OpenFileChange(), after: nil)
+    _ = try await file.truncate(to: info.size, as: OpenFileChange())
+  }
+
   /// Reads a file that a program is about to empty; nil if it is too large.
   func formerContent(of file: Tree.File, _ info: FileInfo) async -> FormerContent.Content? {
     guard info.size <= MountLimits.formerContentSizeMax,
