@@ -68,7 +68,9 @@ struct UpdateCopyTests {
           mkdir t out; echo B > t/b; echo C > t/c; touch -r t/b t/c; both "/t/b /t/c"
           ln -f t/c t/b; both "/t/b /t/c"
           ln t/b t/a; both /t/a; both ""
-          btrpc get -r /t/a /t/b out/t; same
+          for option in -r -p --update; do btrpc get $option /t/a /t/b out/t; same; done
+          mkdir split; echo x > split/a; ln split/a split/other; echo D | btrpc put - /other
+          btrpc get /t/a /other split; test "$(cat split/* | xargs)" = "C D"
           rm t/c out/t/c; btrpc mv /t/c /snapshot; ln out/t/a snapshot; ln t/a t/d; chmod 600 t/a
           both "/t/a /t/b /t/d"; both ""
           btrpc ls -l /snapshot | grep rw-r--r--; test $(stat -c %a snapshot) = 644

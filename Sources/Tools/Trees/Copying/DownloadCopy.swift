@@ -47,7 +47,9 @@ package struct DownloadCopy: Sendable {
     /// Nil if the details were not requested yet.
     var info: Result<FileInfo, any Error>?
     /// Whether the user named the file itself, not a directory above it.
-    let isNamed: Bool
+    var isNamed: Bool
+    /// Whether another item is a name of the same file, both in the source and on this machine.
+    var isLinked: Bool = false
     /// The result of listing a named directory beside describing it; nil if that was not tried.
     var listing: Result<[DirectoryEntry], any Error>?
   }
@@ -114,7 +116,7 @@ package struct DownloadCopy: Sendable {
     let directories: Directories = Directories()
     try await self.results.runUntilOutage(of: pairs.map(\.remote), self.source.batchClient) {
       var deferredSteps = DeferredSteps(directories: directories)
-      var items = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
+      var items = try await self.namedItems(pairs)
       while !items.isEmpty {
         try await self.copy(items, &deferredSteps)
         items = deferredSteps.postponedItems
@@ -134,6 +136,39 @@ package struct DownloadCopy: Sendable {
       }
     }
     for error in failures { try self.results.reportError(error) }
+  }
+
+  /// A named file is overwritten in place, which can happen only once for all its names. So destinations that are hard
+  /// links to each other share one copy, or are replaced as in a tree if their originals differ.
+  private func namedItems(_ pairs: [(remote: RemotePath, local: String)]) async throws -> [Item] {
+    var items: [Item] = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
+    let linked: [[Int]] = try await LocalFile.onThread {
+      var indices: [LocalFile.Identity: [Int]] = [:]
+      var paths: Set<String> = []
+      for (index, pair) in pairs.enumerated() where paths.insert(pair.local).inserted {
+        guard let file = try? LocalFile.describe(pair.local), file.kind == .file, file.linkCount > 1 else { continue }
+        indices[file.identity, default: []].append(index)
+      }
+      return indices.values.filter { $0.count > 1 }
+    }
+    var infos: [Int: Result<FileInfo, any Error>] = [:]
+    for page in Array(linked.joined()).pages {
+      let named: [Item] = page.map { items[$0] }
+      for (index, info) in zip(page, await named.concurrentResults({ try await self.info(of: $0) })) {
+        infos[index] = info
+      }
+    }
+    for indices in linked {
+      var originals: Set<FileID> = []
+      for index in indices {
+        items[index].info = infos[index]
+        if let info = try? infos[index]?.get() { originals.insert(info.id) }
+      }
+      for index in indices {
+        (items[index].isNamed, items[index].isLinked) = (originals.count == 1, originals.count == 1)
+      }
+    }
+    return items
   }
 
   /// Copies all items except those that must wait. Returns when they have arrived.
@@ -252,7 +287,9 @@ package struct DownloadCopy: Sendable {
         do { try await self.copySymbolicLink(file) } catch { try self.results.reportError(error) }
       }
     default:
-      guard self.isRecursive, info.linkCount > 1 else { return try await self.start(file, &jobs, &group) }
+      guard item.isLinked || self.isRecursive && info.linkCount > 1 else {
+        return try await self.start(file, &jobs, &group)
+      }
       deferredSteps.linkedNames[info.id, default: []].append(file)
     }
   }
