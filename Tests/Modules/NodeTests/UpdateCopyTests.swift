@@ -69,6 +69,7 @@ struct UpdateCopyTests {
           ln -f t/c t/b; both "/t/b /t/c"
           ln t/b t/a; both /t/a; both ""
           for option in -r -p --update; do btrpc get $option /t/a /t/b out/t; same; done
+          mkdir linked; ln -s ../out linked/t; (btrpc get -r /t linked 2>&1 || true) | grep "symbolic link"
           mkdir split; echo x > split/a; ln split/a split/other; echo D | btrpc put - /other
           btrpc get /t/a /other split; test "$(cat split/* | xargs)" = "C D"
           rm t/c out/t/c; btrpc mv /t/c /snapshot; ln out/t/a snapshot; ln t/a t/d; chmod 600 t/a

@@ -64,8 +64,17 @@ extension LocalFile {
   package static func makeDirectory(_ path: String, isPublic: Bool = false) throws -> Bool {
     if self.withPath(path, { mkdir($0, isPublic ? 0o755 : 0o700) }) == 0 { return true }
     let code = errno
-    guard code == EEXIST, try self.describe(path).kind == .directory else { throw BlocktreeError.localFile(path, code) }
-    return false
+    guard code == EEXIST else { throw BlocktreeError.localFile(path, code) }
+    switch try self.describe(path).kind {
+    case .directory: return false
+    case .file, .other: throw BlocktreeError.localFile(path, code)
+    case .symbolicLink:
+      let error: BlocktreeError = .localFile(path, code)
+      throw BlocktreeError(
+        code: error.code, reason: .localFile,
+        message: "\(path): a copied tree does not follow this symbolic link; remove it, or copy to another directory",
+        metadata: error.metadata)
+    }
   }
 
   /// Creates a symbolic link, and replaces an existing file or link.
