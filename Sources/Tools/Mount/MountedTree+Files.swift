@@ -186,7 +186,7 @@ extension MountedTree {
         try await self.tree.open(path, writes: writes, creation: nil)
       }
     // Programs must not continue in a file that has lost changes which they have seen.
-    if let known, known.version > 0, known.id == file.infoAtOpening.id, !file.isOfflineCopy,
+    if let known, known.version > 0, !file.isOfflineCopy,
       file.infoAtOpening.contradicts(earlier: known)
     {
       self.state.withLock { $0.nodes.retire(node) }

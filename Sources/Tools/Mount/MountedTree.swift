@@ -245,7 +245,13 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     } catch {
       self.dropChangedFromCache(by: request, failure: MountErrno(error))
       if !MountErrno.needsNoLogEntry(error) { self.logError(error, of: request.operation, request.node) }
-      return self.failureReply(request, MountErrno(error).errorNumber)
+      let number: Int32 = MountErrno(error).errorNumber
+      guard number == ENOENT, self.timedLeases != nil else { return self.failureReply(request, number) }
+      switch request.operation {
+      // Another file may have the cached name by now. After ESTALE, the kernel looks it up and retries.
+      case .setattr, .link: return .failed(ESTALE)
+      default: return self.failureReply(request, number)
+      }
     }
   }
 

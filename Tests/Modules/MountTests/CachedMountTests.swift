@@ -115,6 +115,7 @@ struct CachedMountTests {
       _ = try await mount.tree.makeDirectory(TreePath(parsing: "/d"), mode: 0o755)
       _ = try await mount.tree.makeFile(TreePath(parsing: "/d/0"), mode: 0o600)
       #expect(await mount.ask(.open(flags: O_RDONLY, clearsSetID: false), in: file.node) == .failed(ESTALE))
+      #expect(await mount.ask(.link(existing: file.node, name: "link")) == .failed(ESTALE))
       // The kernel then looks up everything again.
       let present = try await mount.entry(.lookup(name: "d"))
       #expect(present.node != node)
