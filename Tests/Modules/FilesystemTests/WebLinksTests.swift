@@ -87,11 +87,9 @@ struct WebLinksTests {
           outcomes.insert(mayRead)
           for made in links where file.hasPrefix(made.link.path) {
             let inner: String = made.link.isDirectory ? String(file.dropFirst(made.link.path.count)) : "/"
-            // The owner manages all shares here, so they differ only by their members.
             let top: Int = folders.firstIndex(of: made.link.path) ?? level
-            let around: [Share] = shares[...top].compactMap { $0 }
             let nested: [Share] = shares[top...level].dropFirst().compactMap { $0 }
-            let isStopped: Bool = nested.contains { !$0.isAutomatic && $0.members != around.last?.members }
+            let isStopped: Bool = nested.contains { !$0.isAutomatic }
             let isExpected: Bool = mayRead && !isStopped
             #expect(try await made.opens(inner, in: filesystem) == isExpected, Seeds.again(seed))
           }

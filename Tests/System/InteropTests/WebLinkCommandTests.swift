@@ -75,7 +75,7 @@ struct WebLinkCommandTests {
     _ = try await process.stop()
   }
 
-  @Test("a link stops at a nested share with other people, and WebDAV does not replace a share")
+  @Test("a link stops at each nested share, and WebDAV does not replace a share")
   func nestedShares() async throws {
     let node = try await NodeUnderTest.initialized()
     let process = try await node.start()
@@ -95,7 +95,8 @@ struct WebLinkCommandTests {
       until test -s served; do kill -0 $!; sleep 0.05; done
 
       link=$(btrpc --profile ann share link /team/p)
-      is 200 $link/same/note
+      is 404 $link/same/note
+      btrpc share remove /team /bob
       for path in hr/ hr/pay 'hr/pay?preview' 'hr?zip'; do is 404 "$link/$path"; done
       for kind in zip archive; do
         is 200 "$link?$kind"

@@ -77,17 +77,10 @@ struct WebLinkTarget: Sendable {
     self.records.prefix(depth + 1).filter { $0.attributes.part.type == .directory }.map(\.links.part.lineage).max() ?? 0
   }
 
-  /// Whether the path enters a share below a depth that has other people than the folder at that depth. Automatic
-  /// shares do not count, because their people were not chosen.
-  func entersOtherShare(below depth: Int) -> Bool {
-    let shares: [Share?] = self.records.map { $0.attributes.part.share }
-    let outer: [Share] = shares.prefix(depth + 1).compactMap { $0 }
-    let nested: [Share] = shares.dropFirst(depth + 1).compactMap { $0 }
-    let people: Set<TreePath>? = outer.last.map { Self.people(of: $0) }
-    return nested.contains { !$0.isAutomatic && Self.people(of: $0) != people }
+  /// Whether the path enters a share below a depth. Automatic shares do not count: their people were not chosen.
+  func entersShare(below depth: Int) -> Bool {
+    self.records.dropFirst(depth + 1).contains { $0.attributes.part.share?.isAutomatic == false }
   }
-
-  private static func people(of share: Share) -> Set<TreePath> { Set([share.manager] + share.members.map(\.person)) }
 
   /// Whether a person has a permission for ``fileOrDirectory``.
   func permits(_ wanted: Permission, _ person: TreePath) -> Bool {

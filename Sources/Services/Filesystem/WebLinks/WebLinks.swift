@@ -161,7 +161,7 @@ package struct WebLinks: Sendable {
     guard let path = try? TreePath(parsing: stored.link.path), let maker = try? TreePath(parsing: stored.link.maker),
       target.folderID(depth: path.depth, isDirectory: stored.link.isDirectory) == Array(stored.folderID),
       target.lastRemoval(depth: path.depth) <= max(stored.link.createdNs, stored.lastRemovalNs),
-      !target.entersOtherShare(below: path.depth), let file = try? target.readableFile(for: maker),
+      !target.entersShare(below: path.depth), let file = try? target.readableFile(for: maker),
       stored.link.isDirectory || Lineage(of: file).continues(stored.lineage, at: stored.link.createdNs)
     else { return nil }
     return file.fileID
