@@ -43,7 +43,7 @@ struct AccessCommandTests {
       btrpc mkdir -m 0700 /closed && btrpc mv /team /closed/team
       run --profile eve access /closed/team/file; has '/eve read access list'; has 'More people may have access'
       run --profile eve rpc blocktree.v1.FilesystemService/Stat '{"path": "/closed/team/file", "withAccess": true}'
-      has isPartial; lacks '/bob|/owner'
+      has isPartial; has sharePermission; lacks '/bob|/owner'
       btrpc grant /closed /eve --key
       run share add /closed/team /ann; has '/eve can also read everything here, by the key of /closed'
       btrpc mkdir /closed/team/tax

@@ -33,7 +33,7 @@ struct AccessDescriptions: Sendable {
         guard let found = try await self.core.newestVersionOrStaleHome(directory) else { return nil }
         way.append(found.known.record)
       }
-      var info: FileInfo = self.core.info(of: record, key: file.state.key)
+      var info: FileInfo = self.core.info(of: record, key: file.state.key).seen(by: caller, file.place.access)
       info.isStale = file.isStale
       let access: Blocktree_V1_AccessContext = try await self.context(of: record, at: file.place, way, for: caller)
       return .with { ($0.info, $0.access) = (info.message, access) }
