@@ -50,6 +50,10 @@ struct AccessCommandTests {
       run share add /closed/team/tax /eve; has 'add /closed/team/tax /ann'; has 'add /closed/team/tax /bob --read-only'
       run share add /closed/team/tax /ann --manager; has 'shared by /ann with /eve, /owner'
       run share end /closed/team; has 'an automatic share for /owner alone'; lacks '/ann can still .*/file'
+
+      btrpc user add /ann --device pc --create-profile pc; btrpc ln -s /ann /anna
+      for name in /ann@pc /anna; do run quota set --owner $name 1M || true; has 'name the person'; done
+      btrpc quota set --owner /ann 1M
       """#)
     try await process.stop()
   }

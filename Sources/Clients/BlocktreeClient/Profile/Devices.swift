@@ -129,6 +129,12 @@ package struct Devices: Sendable {
     return devices.sorted { $0.path < $1.path }
   }
 
+  /// Whether the path is that of a principal that acts in its own name: not of a device, nor through a symbolic link.
+  package func actsInOwnName(_ path: String) async throws -> Bool {
+    guard let file = try await self.credential(at: path) else { return false }
+    return file.credential.device == nil
+  }
+
   private func path(named name: String, of person: String) throws -> String {
     guard let path = DeviceClaim.path(of: try TreePath(parsing: try self.client.treePath(person)), named: name) else {
       throw BlocktreeError(

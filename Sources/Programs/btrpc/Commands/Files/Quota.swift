@@ -66,6 +66,14 @@ struct QuotaSet: ClientCommand {
     guard info.type == .credential else {
       throw CommandFailure("\(self.target): nothing was changed: this is not a user or program")
     }
+    do {
+      if try await Devices(client).actsInOwnName(self.target.text) { return }
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      // The owner of a site can also limit people whose credentials are closed to that owner.
+      return
+    }
+    throw CommandFailure(
+      "\(self.target): nothing was changed: devices and symbolic links own no files; name the person instead")
   }
 
   private struct Limit: Encodable {
