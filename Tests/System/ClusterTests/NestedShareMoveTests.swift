@@ -40,6 +40,7 @@ struct NestedShareMoveTests {
     refused ann mv /team/plan /site/team; refused bob mv /team/plan /site/team; refused ann mv /open/plan /site/team
     refused btrpc stat /site/team/plan
     btrpc mv /team/plan /site/team
+    btrpc mv /site/team/plan /left 2>&1 | grep 'except for the shared folders'
     """
 
   @Test("A share keeps its people, or its files stay where they are")

@@ -138,7 +138,9 @@ package struct CrossClusterMove: Sendable {
       info = try await self.copy(source, to: destination, &copied, shares)
     }
     if original.type != .symbolicLink, shares.leavesShares(original) {
-      self.note("\(destination): this has left its shared folder, and is private now; open it with 'btrpc chmod -R'")
+      let hasShares: Bool = copied.contains { $0.info.share?.isAutomatic == false }
+      let state: String = hasShares ? "private now, except for the shared folders in it" : "private now"
+      self.note("\(destination): this has left its shared folder, and is \(state); open it with 'btrpc chmod -R'")
     }
     return (info, copied)
   }
