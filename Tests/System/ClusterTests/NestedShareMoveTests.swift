@@ -41,6 +41,11 @@ struct NestedShareMoveTests {
     refused btrpc stat /site/team/plan
     btrpc mv /team/plan /site/team
     btrpc mv /site/team/plan /left 2>&1 | grep 'except for the shared folders'
+
+    # A cut ends only on request.
+    btrpc mkdir -p /tree/cut; btrpc grant /tree/cut /node1 --key; btrpc revoke /tree/cut --parent
+    refused btrpc mv /tree /site/open
+    btrpc mv --accept-readers /tree /site/open 2>&1 | grep 'its key for /node1'
     """
 
   @Test("A share keeps its people, or its files stay where they are")

@@ -58,11 +58,18 @@ struct CopiedShares: Sendable {
   }
 
   /// Requires that the caller can list all directories of a tree, and make their shares again at the destination.
-  func requireMovable(_ source: RemotePath, to destination: RemotePath) async throws {
+  ///
+  /// - Parameter acceptsReaders: whether cut-off directories may become ordinary ones.
+  func requireMovable(_ source: RemotePath, to destination: RemotePath, acceptsReaders: Bool) async throws {
     _ = try await TreeWalk.run(from: source, directoryCountMax: .max) { (path: RemotePath) -> (Void, [RemotePath]) in
       let below: [RemotePath] = try await withErrorPath(path.text) {
         let info: FileInfo = try await self.client.stat(path.text, followsLink: false)
         try self.requireManager(of: info, at: path)
+        guard acceptsReaders || !info.isCutOff else {
+          throw CommandFailure(
+            "\(path): this move needs a copy, which would not be cut off, so keys above would open it; "
+              + "to allow that, use 'btrpc mv --accept-readers'")
+        }
         if info.share?.isAutomatic == false { try await self.requireMayShare(path, at: destination) }
         var directories: [RemotePath] = []
         for try await entry in self.client.list(path.text) where entry.type == .directory {

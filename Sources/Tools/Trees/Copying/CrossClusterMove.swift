@@ -57,10 +57,14 @@ package struct CrossClusterMove: Sendable {
       // can read a file may also copy it.
     }
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
-    let (info, copied) = try await self.copy(source, to: destination)
+    let (info, copied) = try await self.copy(source, to: destination, acceptsReaders: acceptsReaders)
     let settings: MovedSettings = try await self.moveSettings(of: copied)
     try await self.requireSameShares(copied, at: destination)
     settings.report(source, to: self.note)
+    for original in copied where !original.info.readcaps.isEmpty {
+      let holders: String = original.info.readcaps.joined(separator: ", ")
+      self.note("\(original.path): its key for \(holders) does not open the copy; see 'btrpc help grant'")
+    }
     try await self.removeOriginals(copied)
     await settings.removeFormerLimits()
     return (info, true)
@@ -112,7 +116,7 @@ package struct CrossClusterMove: Sendable {
   }
 
   private func copy(
-    _ source: RemotePath, to destination: RemotePath
+    _ source: RemotePath, to destination: RemotePath, acceptsReaders: Bool = false
   ) async throws -> (info: FileInfo, copied: [CopiedOriginal]) {
     if source.isSameOrAncestor(of: destination) { throw Self.moveIntoItselfError(source) }
     let original = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
@@ -121,7 +125,9 @@ package struct CrossClusterMove: Sendable {
     }
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
     // A refusal half-way would leave a partial copy, which blocks the next attempt.
-    if original.type == .directory, self.copiesEntries { try await shares.requireMovable(source, to: destination) }
+    if original.type == .directory, self.copiesEntries {
+      try await shares.requireMovable(source, to: destination, acceptsReaders: acceptsReaders)
+    }
     var copied: [CopiedOriginal] = []
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.copier.existingFile(destination) {
