@@ -70,11 +70,11 @@ struct MoveTests {
           for name in names { #expect(try await client.readAll("\(directory)/\(name)").bytes == Array(name.utf8)) }
         }
 
-        // The user cannot read one file. The partial copy stays closed to other users.
+        // The user cannot read one file. No partial copy blocks the next attempt.
         try await client.setAttributes("/home/d/below/c", AttributeChanges(mode: 0o200))
         try await expectRefusedMove(to: "/site/partial")
         try await expectAllFiles(in: "/home/d")
-        #expect(try await client.stat("/site/partial").mode == 0o700)
+        #expect(try await !client.exists("/site/partial"))
 
         // The user can copy all files, but cannot remove those in one directory.
         try await client.setAttributes("/home/d/below/c", AttributeChanges(mode: 0o644))

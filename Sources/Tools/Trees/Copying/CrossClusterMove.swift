@@ -30,14 +30,6 @@ package struct CrossClusterMove: Sendable {
     self.copier = EntryCopier(client: client, isMove: true)
   }
 
-  /// An original that was copied, with its details at that time.
-  private struct CopiedOriginal {
-    let path: RemotePath
-    let info: FileInfo
-    let copyPath: RemotePath
-    let copyID: FileID
-  }
-
   /// Moves a file or directory by a rename, or by a copy if necessary.
   ///
   /// - Parameter acceptsReaders: whether more people may get access through the key of a directory above the new path.
@@ -58,8 +50,14 @@ package struct CrossClusterMove: Sendable {
     }
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
     let (info, copied) = try await self.copy(source, to: destination, acceptsReaders: acceptsReaders)
-    let settings: MovedSettings = try await self.moveSettings(of: copied)
-    try await self.requireSameShares(copied, at: destination)
+    let settings: MovedSettings
+    do {
+      settings = try await self.moveSettings(of: copied)
+      try await self.requireSameShares(copied, at: destination)
+    } catch {
+      await self.discard(copied, after: error)
+      throw error
+    }
     settings.report(source, to: self.note)
     for original in copied where !original.info.readcaps.isEmpty {
       let holders: String = original.info.readcaps.joined(separator: ", ")
@@ -94,7 +92,7 @@ package struct CrossClusterMove: Sendable {
       if self.copiesEntries { await settings.countTrash(in: original.path) }
       try await settings.keepLimit(
         of: DirectoryLimits(client: self.client, path: original.path, id: original.info.id),
-        at: DirectoryLimits(client: self.client, path: original.copyPath, id: original.copyID))
+        at: DirectoryLimits(client: self.client, path: original.copyPath, id: original.copy.id))
     }
     guard let top = copied.last, let parent = top.path.parent else { return settings }
     if top.info.type != .directory {
@@ -124,7 +122,6 @@ package struct CrossClusterMove: Sendable {
       throw Self.moveIntoItselfError(source)
     }
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
-    // A refusal half-way would leave a partial copy, which blocks the next attempt.
     if original.type == .directory, self.copiesEntries {
       try await shares.requireMovable(source, to: destination, acceptsReaders: acceptsReaders)
     }
@@ -141,7 +138,10 @@ package struct CrossClusterMove: Sendable {
         try await self.copy(source, to: beside, &copied, shares)
       }
     } else {
-      info = try await self.copy(source, to: destination, &copied, shares)
+      do { info = try await self.copy(source, to: destination, &copied, shares) } catch {
+        await self.discard(copied, after: error)
+        throw error
+      }
     }
     if original.type != .symbolicLink, shares.leavesShares(original) {
       let hasShares: Bool = copied.contains { $0.info.share?.isAutomatic == false }
@@ -157,14 +157,17 @@ package struct CrossClusterMove: Sendable {
 
   // MARK: Copying
 
-  /// Copies a tree, and records the copied files. Directories are recorded after their contents.
+  /// Copies a tree, and records the copied files. Directories are recorded after their contents, even if these fail.
   ///
   /// - Parameter top: the new top directory, once it exists. If the copy meets it, the source contains the destination.
   private func copy(
     _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], _ shares: CopiedShares,
     top: FileID? = nil, rules: AccessRules? = nil
   ) async throws -> FileInfo {
-    var info = try await withErrorPath(source.text) { try await self.client.stat(source.text, followsLink: false) }
+    let original: FileInfo = try await withErrorPath(source.text) {
+      try await self.client.stat(source.text, followsLink: false)
+    }
+    var info: FileInfo = original
     if let rules { info.setRules(rules) }
     info = shares.restricted(info)
     if info.id == top { throw Self.moveIntoItselfError(source) }
@@ -174,9 +177,14 @@ package struct CrossClusterMove: Sendable {
     case .symbolicLink: copy = try await self.copier.copySymbolicLink(source, info, to: destination)
     case .directory:
       try shares.requireManager(of: info, at: source)
-      let made = try await withErrorPath(destination.text) { try await self.makeDirectory(destination) }
+      let (made, isNew): (FileInfo, Bool) = try await withErrorPath(destination.text) {
+        try await self.makeDirectory(destination)
+      }
       let inside = try await withErrorPath(destination.text) {
         try await shares.entering(info, copiedTo: destination, note: self.note)
+      }
+      defer {
+        copied.append(CopiedOriginal(path: source, info: original, copyPath: destination, copy: made, isCopyNew: isNew))
       }
       var entries: [DirectoryEntry] = []
       try await withErrorPath(source.text) {
@@ -188,18 +196,18 @@ package struct CrossClusterMove: Sendable {
         _ = try await self.copy(
           source.appending(entry.name), to: destination.appending(entry.name), &copied, inside, top: top ?? made.id)
       }
-      copy = try await self.copier.completeDirectory(made, at: destination, like: source, info)
+      return try await self.copier.completeDirectory(made, at: destination, like: source, info)
     default: throw CommandFailure("\(source): files of the type \(info.type) cannot be moved to another cluster")
     }
-    copied.append(CopiedOriginal(path: source, info: info, copyPath: destination, copyID: copy.id))
+    copied.append(CopiedOriginal(path: source, info: original, copyPath: destination, copy: copy, isCopyNew: true))
     return copy
   }
 
   /// Makes a directory that only the caller may use until it is complete. Like a rename,
-  /// may replace an empty directory.
-  private func makeDirectory(_ path: RemotePath) async throws -> FileInfo {
+  /// may replace an empty directory. Also returns whether the directory is new.
+  private func makeDirectory(_ path: RemotePath) async throws -> (FileInfo, Bool) {
     do {
-      return try await self.client.makeDirectory(path.text, mode: 0o700)
+      return (try await self.client.makeDirectory(path.text, mode: 0o700), true)
     } catch let error as BlocktreeError where error.reason == .alreadyExists && self.replaces {
       let present = try await self.client.stat(path.text, followsLink: false)
       // The members of a shared folder would get the copy.
@@ -210,11 +218,31 @@ package struct CrossClusterMove: Sendable {
       guard present.readcaps.isEmpty, present.owner.utf8.elementsEqual((self.client.profile.person ?? "").utf8) else {
         // Its owner and the holders of its key would get the copy.
         try await self.client.remove(path.text, .directory)
-        return try await self.client.makeDirectory(path.text, mode: 0o700)
+        return (try await self.client.makeDirectory(path.text, mode: 0o700), true)
       }
-      return try await self.client.setAttributes(
-        path.text, AttributeChanges(mode: 0o700, access: []), followsLink: false)
+      let closed: AttributeChanges = AttributeChanges(mode: 0o700, access: [])
+      return (try await self.client.setAttributes(path.text, closed, followsLink: false), false)
     }
+  }
+
+  /// Deletes the copy of a tree whose move has failed, because it would block the next attempt. Gives up in an outage.
+  private func discard(_ copied: [CopiedOriginal], after failure: any Error) async {
+    guard let top = copied.last, top.info.type == .directory else { return }
+    var isComplete: Bool = true
+    do {
+      if let error = (failure as? PathFailure)?.error as? BlocktreeError, error.isTransient { throw error }
+      for original in copied.reversed() where original.info.type == .directory {
+        do { try await original.closeCopy(self.client) } catch let error as BlocktreeError where !error.isTransient {}
+      }
+      for original in copied {
+        do { try await original.deleteCopy(self.client) } catch let error as BlocktreeError where !error.isTransient {
+          isComplete = false
+        }
+      }
+    } catch {
+      isComplete = false
+    }
+    if !isComplete { self.note("\(top.copyPath): a partial copy remains; check and remove it before you try again") }
   }
 
   /// Throws if a share has changed since it was copied. Its copy then loses all members, as some may have been removed.

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+
+/// A file or directory that a move has copied, with the details of original and copy at that time.
+struct CopiedOriginal: Sendable {
+  let path: RemotePath
+  let info: FileInfo
+  let copyPath: RemotePath
+  let copy: FileInfo
+  /// False if the copy is an empty directory from before the move.
+  let isCopyNew: Bool
+
+  /// Takes the copy of a directory back from its owner and its people, so that the caller can empty it.
+  func closeCopy(_ client: Client) async throws {
+    let present: FileInfo = try await client.stat(self.copyPath.text, followsLink: false)
+    guard present.id == self.copy.id else { return }
+    if let members = present.share?.members, !members.isEmpty {
+      try await client.unshare(self.copyPath.text, from: members.map(\.person))
+    }
+    var changes: AttributeChanges = AttributeChanges(mode: 0o700, access: [])
+    if present.owner != client.profile.person { changes.owner = client.profile.person }
+    try await client.setAttributes(self.copyPath.text, changes, followsLink: false)
+  }
+
+  /// Deletes the copy. Throws if it may hold the only data: it was changed, is not empty, or its original is gone.
+  func deleteCopy(_ client: Client) async throws {
+    guard self.isCopyNew else { return }
+    if self.info.type == .directory { return try await client.remove(self.copyPath.text, .directory) }
+    _ = try await client.stat(self.path.text, followsLink: false)
+    try await client.remove(
+      self.copyPath.text, ifStill: self.copy.id, version: self.copy.version, token: self.copy.contentToken)
+  }
+}
