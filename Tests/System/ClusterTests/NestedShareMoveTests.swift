@@ -46,6 +46,19 @@ struct NestedShareMoveTests {
     btrpc mkdir -p /tree/cut; btrpc grant /tree/cut /node1 --key; btrpc revoke /tree/cut --parent
     refused btrpc mv /tree /site/open
     btrpc mv --accept-readers /tree /site/open 2>&1 | grep 'its key for /node1'
+
+    # A move undoes no change of access. A full pipe holds it at its note about a removed member.
+    btrpc user add /gone --create-profile gone
+    btrpc mkdir -p /busy/inner; btrpc share add /busy/inner /bob /gone; btrpc grant /busy /bob
+    echo one | bob put - /busy/inner/file; btrpc user remove /gone; mkfifo notes
+    for change in 'chmod 0700 /busy' 'revoke /busy /bob' 'share remove /busy/inner /bob'; do
+      exec 3<>notes; refused dd if=/dev/zero of=notes bs=4096 oflag=nonblock
+      btrpc mv /busy /site/open 2>notes &
+      until btrpc stat /site/open/busy/inner; do kill -0 $!; sleep 0.05; done
+      btrpc $change
+      exec 4<notes 3>&-; grep -ao 'changed during the move' <&4
+      refused wait $!; refused btrpc stat /site/open/busy; btrpc cat /busy/inner/file
+    done
     """
 
   @Test("A share keeps its people, or its files stay where they are")

@@ -11,6 +11,17 @@ struct CopiedOriginal: Sendable {
   /// False if the copy is an empty directory from before the move.
   let isCopyNew: Bool
 
+  /// Throws if the original's permissions have changed, because the move would undo that change.
+  func requireSameAccess(_ client: Client, advice: String) async throws {
+    let old: FileInfo = self.info
+    let new: FileInfo = try await withErrorPath(self.path.text) {
+      try await client.stat(self.path.text, followsLink: false)
+    }
+    guard new.share == old.share, new.mode == old.mode, new.access == old.access, new.owner == old.owner,
+      new.group == old.group, new.isCutOff == old.isCutOff
+    else { throw CommandFailure("\(self.path): its permissions changed during the move; \(advice)") }
+  }
+
   /// Takes the copy of a directory back from its owner and its people, so that the caller can empty it.
   func closeCopy(_ client: Client) async throws {
     let present: FileInfo = try await client.stat(self.copyPath.text, followsLink: false)

@@ -53,7 +53,9 @@ package struct CrossClusterMove: Sendable {
     let settings: MovedSettings
     do {
       settings = try await self.moveSettings(of: copied)
-      try await self.requireSameShares(copied, at: destination)
+      for original in copied where original.info.type == .directory {
+        try await original.requireSameAccess(self.client, advice: "all originals are kept, so try again")
+      }
     } catch {
       await self.discard(copied, after: error)
       throw error
@@ -245,25 +247,6 @@ package struct CrossClusterMove: Sendable {
     if !isComplete { self.note("\(top.copyPath): a partial copy remains; check and remove it before you try again") }
   }
 
-  /// Throws if a share has changed since it was copied. Its copy then loses all members, as some may have been removed.
-  private func requireSameShares(_ copied: [CopiedOriginal], at destination: RemotePath) async throws {
-    var changed: RemotePath?
-    for original in copied where original.info.type == .directory {
-      let present: FileInfo = try await withErrorPath(original.path.text) {
-        try await self.client.stat(original.path.text, followsLink: false)
-      }
-      if present.share == original.info.share { continue }
-      changed = original.path
-      let copy: FileInfo = try await self.client.stat(original.copyPath.text, followsLink: false)
-      if let members = copy.share?.members, !members.isEmpty {
-        try await self.client.unshare(original.copyPath.text, from: members.map(\.person))
-      }
-    }
-    guard let changed else { return }
-    throw CommandFailure(
-      "\(changed): its share changed during the move, so all originals are kept; remove \(destination), and try again")
-  }
-
   /// Removes the originals. Stops with an error at a file that was changed after its copy. That file and all later
   /// originals remain.
   private func removeOriginals(_ copied: [CopiedOriginal]) async throws {
@@ -271,6 +254,9 @@ package struct CrossClusterMove: Sendable {
     var removedNameCounts: [FileID: UInt64] = [:]
     for original in copied {
       let path = original.path
+      if original.info.type == .directory {
+        try await original.requireSameAccess(self.client, advice: "repeat that change for \(original.copyPath)")
+      }
       try await withErrorPath(path.text) {
         if original.info.type == .directory { return try await self.client.remove(path.text, .directory) }
         let version = original.info.version + removedNameCounts[original.info.id, default: 0]
