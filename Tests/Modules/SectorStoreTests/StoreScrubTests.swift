@@ -159,6 +159,19 @@ struct StoreScrubTests {
     #expect(patient.differences == [], "BLOCKTREE_SEED=\(seed)")
   }
 
+  @Test("A scrub names each damaged block, even if one step could read more than it can list")
+  func denseDamage() async throws {
+    let patient: Patient = try Patient(seed: 3)
+    defer { patient.store.stopWithoutCheckpoint() }
+    let sectors: [UInt64: UInt8] = Dictionary(uniqueKeysWithValues: (UInt64(0)..<150).map { ($0, UInt8(1)) })
+    _ = try await patient.store.commit(Bench.put(1, 1, sectors))
+    for path in try patient.files("data") {
+      for offset in stride(from: 0, to: try Rot.size(path), by: 4_096) { try Rot.flip(path, at: offset) }
+    }
+    let pass: ScrubPass = try await ScrubPass(patient.store, byteCountMax: 1 << 20)
+    #expect(pass.damaged.count == 150 && pass.omittedCount == 0)
+  }
+
   @Test("Damage found by a read is reported until it is repaired")
   func reads() async throws {
     var patient = try Patient(seed: 3)
