@@ -63,6 +63,18 @@ struct BackupDamageTests {
     #expect(try await self.store.notes.all() == [])
   }
 
+  @Test("a reader says which file to name, instead of a target or a file without its pieces")
+  func wrongFile() async throws {
+    let (id, folder): (String, String) = (try await self.add(second: 1).id, self.scratch.path)
+    try FileManager.default.copyItem(atPath: "\(folder)/kept/\(id).backup", toPath: "\(folder)/alone")
+    for name in ["kept", "alone"] {
+      let error: BlocktreeError? = #expect(throws: BlocktreeError.self) {
+        _ = try BackupFileReader("\(folder)/\(name)")
+      }
+      #expect(error?.reason == .localFile && error?.message.contains("; name ") == true)
+    }
+  }
+
   @Test("a reader does not create the folder of a disk that was unplugged")
   func unplugged() async throws {
     let piece = try await self.add(second: 1).piece

@@ -237,6 +237,9 @@ package final class BackupFileReader {
     self.descriptor = path == "-" ? STDIN_FILENO : try LocalFile.open(path, O_RDONLY)
     self.previousDigest = Digest32(sha256: BackupFormat.beginning())
     self.header = Blocktree_V1_BackupHeader()
+    if try LocalFile.describe(self.descriptor, path).kind == .directory {
+      throw Self.wrongFileError(path, "is a folder; name a file ID.backup in it")
+    }
     guard let magic = try self.bytes(BackupFormat.magic.count), magic == BackupFormat.magic else {
       throw BlocktreeError.backupDamaged(path, .notABackup, at: 0)
     }
@@ -247,6 +250,10 @@ package final class BackupFileReader {
           code: .failedPrecondition, reason: .localFile,
           message: "this backup needs the files beside it; name the file itself, or make a complete file with 'btrpc "
             + "backup export'")
+      }
+      if LocalFile.withPath("\(self.folder)/\(StoredBackup.piecesFolder)", { access($0, F_OK) != 0 && errno == ENOENT })
+      {
+        throw Self.wrongFileError(path, "has no folder 'pieces' beside it; name the file in its backup target")
       }
       let reading = StoredBackupReader(try StoredBackup(readingFrom: path))
       (self.separatePiecesReader, self.header) = (reading, reading.backup.header)
@@ -263,6 +270,10 @@ package final class BackupFileReader {
   }
 
   deinit { if self.path != "-" { LocalFile.close(self.descriptor) } }
+
+  private static func wrongFileError(_ path: String, _ problem: String) -> BlocktreeError {
+    BlocktreeError(code: .failedPrecondition, reason: .localFile, message: "\(path) \(problem)")
+  }
 
   /// The next encoded items, possibly none; nil at the end. Do not use any items before nil was returned: only then is
   /// the whole backup verified.
