@@ -96,12 +96,12 @@ extension NodeError: CustomStringConvertible {
     case .store(let path, .io(.failed(_, let code))):
       "\(path) cannot be opened: \(String(cString: strerror(code)))"
     case .store(let path, .damaged(let place)):
-      "\(path) cannot be opened: damaged(\(place)); keep it, and start the other members or use 'btnode restore'"
+      "\(path) cannot be opened: damaged(\(place)); \(Self.damageAdvice)"
     case .store(let path, let error): "\(path) cannot be opened: \(error)"
     case .storeFailed(let why):
       "the store has failed, and the node stopped to avoid serving wrong data: \(why); check the disk, then start again"
     case .storeDamaged(let place):
-      "the store is damaged, and the node stopped to avoid serving wrong data: \(place)"
+      "the store is damaged, and the node stopped to avoid serving wrong data: \(place); \(Self.damageAdvice)"
     case .inconsistent(let why): "the node's files do not belong together: \(why)"
     case .servesNothing(let path):
       "the credential of \(path) names neither the service 'sector' nor 'filesystem', so there is nothing to serve"
@@ -118,6 +118,8 @@ extension NodeError: CustomStringConvertible {
     case .system(let call, let path, _, let text): "\(path): \(call): \(text)"
     }
   }
+
+  private static let damageAdvice: String = "keep the store, and start the other members or use 'btnode restore'"
 
   private static func directory(of file: String) -> String { OwnerOnlyFiles.split(file).parent }
 

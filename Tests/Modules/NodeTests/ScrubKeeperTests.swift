@@ -67,6 +67,14 @@ struct ScrubKeeperTests {
     #expect(FileManager.default.fileExists(atPath: "\(node.directory)/generation-1/index.sqlite"))
   }
 
+  @Test("A missing index prevents the start, and the error says what to do")
+  func missingIndex() async throws {
+    let node: NodeUnderTest = try await self.nodeWithDamagedIndex()
+    try FileManager.default.removeItem(atPath: "\(node.directory)/generation-1/index.sqlite")
+    #expect(try await node.run(["run", "--dir", node.directory]).status == 1)
+    #expect(node.logText.contains("use 'btnode restore'"), "\(node.logText)")
+  }
+
   @Test("The process can be stopped while it asks the other members about its damaged store")
   func stoppedWhileAsking() async throws {
     let node = try await self.nodeWithDamagedIndex()

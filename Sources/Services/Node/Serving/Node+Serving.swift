@@ -25,7 +25,7 @@ extension Node {
     } catch {
       let damage = StoreDamageDetection.findDamage(in: store)
       try? await store.close()
-      if StoreDamageDetection.findDamage(in: error) == nil, let damage { throw NodeError.storeDamaged(damage) }
+      if let place = StoreDamageDetection.findDamage(in: error) ?? damage { throw NodeError.storeDamaged(place) }
       throw error
     }
     try await self.run(services)
