@@ -410,7 +410,7 @@ struct DiagnosisTests {
     }
     let processes = Self.members { number, status in
       switch number {
-      case 1: status.scrub.last.found = 2
+      case 1: (status.scrub.last.found, status.scrub.last.healed) = (2, 2)
       case 2: status.scrub.damages = [damage(.unreachable)]
       default:
         status.scrub.damages = [damage(.waits), damage(.lost)]
@@ -432,6 +432,17 @@ struct DiagnosisTests {
         (.info, "the last check of /node1 found 2 damaged places, and repaired them"),
         (.info, "/node3 has set stores aside: generation-1.damaged-1"),
       ])
+  }
+
+  @Test("Damage that a process does not list is not taken for repaired")
+  func unlistedDamage() {
+    let processes = Self.members { number, status in
+      if number == 1 { status.scrub.last.found = 2 }
+      if number == 2 { status.scrub.omittedDamages = 1 }
+    }
+    self.expect(
+      Self.diagnosis(processes),
+      [(.warning, "data of /node1 may still be damaged"), (.warning, "data of /node2 may still be damaged")])
   }
 
   @Test("Members that lag, or that their leader does not hear, are listed")

@@ -172,12 +172,12 @@ extension Diagnosis {
       guard let status = process.status else { return [] }
       var findings: [Finding] = []
       let (scrub, name) = (status.scrub, process.name)
+      let again = "btrpc cluster scrub --wait\(self.pathOption(process.directory))"
       if let first = scrub.damages.first(where: { $0.cause == .lost }) ?? scrub.damages.first {
         // Clamp the number, which comes from the process.
         let count = min(scrub.omittedDamages, 1 << 32) + UInt64(scrub.damages.count)
         let problem =
           "data of \(name) is damaged: \(ScrubText.line(first))" + (count > 1 ? ", and \(count - 1) more" : "")
-        let again = "btrpc cluster scrub --wait\(self.pathOption(process.directory))"
         switch first.cause {
         case .lost:
           findings.append(
@@ -188,6 +188,8 @@ extension Diagnosis {
           findings.append(Finding(.critical, [name], problem, "replace its disk, and then verify the data", again))
         default: findings.append(Finding(.warning, [name], problem, "retry the repair", again))
         }
+      } else if scrub.omittedDamages > 0 || scrub.last.healed < scrub.last.found {
+        findings.append(Finding(.warning, [name], "data of \(name) may still be damaged", "verify it again", again))
       } else if scrub.last.found > 0 {
         findings.append(
           Finding(
