@@ -54,8 +54,8 @@ package enum StoreError: Error, Hashable, Sendable {
   case io(FileError)
 }
 
-/// The place of damage.
-package enum DamagePlace: Hashable, Sendable {
+/// The place of damage. The names of cases and labels are stored with ``KnownDamage``.
+package enum DamagePlace: Codable, Hashable, Sendable {
   /// The header file of the store.
   case header
   /// A frame of the log, by the number of its segment and the offset in it, in bytes.

@@ -29,6 +29,9 @@ struct ScrubKeeperTests {
       #expect(damaged.last.number == 2 && damaged.last.found > 0 && damaged.last.healed == 0)
       let places = damaged.damages.filter { $0.file == "\(id)" }
       #expect(!places.isEmpty && places.allSatisfy { $0.part == "sector" && $0.cause == .lost }, "\(damaged)")
+      await cluster.stop(0)
+      try await cluster.start(0)
+      #expect(try await self.status(cluster).scrub.damages.map(\.index) == damaged.damages.map(\.index))
       // The node continues to serve.
       try await cluster.withClient { client in
         let stat = try await client.stat("/file")

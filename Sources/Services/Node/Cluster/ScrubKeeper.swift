@@ -97,6 +97,12 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     var shared = SharedState(lastNumber: record.lastNumber, setAside: place.setAsideStoreNames)
     shared.status.lastCompleted = record.last
     shared.status.running = record.running
+    if let damage = record.damage {
+      cluster.store.addKnownDamage(damage)
+      shared.status.damages = damage.places.prefix(ScrubStatus.damagesMax).map {
+        UnhealedDamage(place: $0, healing: .waits(.store))
+      }
+    }
     if record.running == nil, record.isRequested {
       shared.lastNumber += 1
       shared.request = Request(number: shared.lastNumber, rate: record.rate)
@@ -254,6 +260,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   /// Stores the progress in the file, and updates `scrubStatus`.
   private func writeProgress(_ work: inout ScrubTaskState) {
     work.record.cursor = work.cursor.map { Data($0.encoded()) }
+    work.record.damage = self.cluster.store.knownDamage
     work.lastWritten = .now
     self.updateSharedStatus(work)
     // Continue after an error: other services handle a full or broken disk.
@@ -288,7 +295,6 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       // A read has repaired it, or nothing refers to it any more.
       work.failedRepairs[place] = nil
     }
-    let hadSome = !work.damagedPlaces.isEmpty
     work.damagedPlaces.removeAll { work.failedRepairs[$0] == nil }
     let now = ContinuousClock.now
     let due = report.places.filter { place in work.failedRepairs[place].map { $0.next <= now } ?? true }
@@ -306,9 +312,12 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       // The disk has also lost the entries after the first lost one, and perhaps votes. So getting this entry from
       // another member would not help.
       self.recordRepairResult(.needsNewStore, of: forgotten, &work)
-      self.updateSharedStatus(work)
     }
-    if !due.isEmpty || hadSome { self.updateSharedStatus(work) }
+    self.updateSharedStatus(work)
+    // Reads also find damage between passes.
+    if work.lastWritten + Self.progressWriteInterval < .now, report.places != work.record.damage?.places ?? [] {
+      self.writeProgress(&work)
+    }
     if work.damagedPlaces.contains(where: { work.failedRepairs[$0]?.healing == .needsNewStore }),
       work.nextStoreReplacementRequestTime <= .now
     {

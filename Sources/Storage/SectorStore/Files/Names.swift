@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// The position of an entry in the log: consecutive, starting at 1.
-package struct LogIndex: RawRepresentable, Hashable, Comparable, Sendable {
+package struct LogIndex: RawRepresentable, Codable, Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(rawValue: UInt64) { self.rawValue = rawValue }
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
@@ -14,7 +14,7 @@ package struct LogIndex: RawRepresentable, Hashable, Comparable, Sendable {
 package typealias StoreLogIndex = LogIndex
 
 /// A session's identifier: 16 random bytes.
-package struct SessionID: Hashable, Sendable {
+package struct SessionID: Codable, Hashable, Sendable {
   package let high: UInt64
   package let low: UInt64
 
@@ -39,7 +39,7 @@ package struct SessionID: Hashable, Sendable {
 }
 
 /// A SHA-256 digest.
-package struct Digest: Hashable, Sendable {
+package struct Digest: Codable, Hashable, Sendable {
   fileprivate let words: (UInt64, UInt64, UInt64, UInt64)
 
   fileprivate init(words: (UInt64, UInt64, UInt64, UInt64)) { self.words = words }
@@ -56,6 +56,15 @@ package struct Digest: Hashable, Sendable {
     [self.words.0, self.words.1, self.words.2, self.words.3]
       .flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
   }
+
+  package init(from decoder: any Decoder) throws {
+    guard let digest = Digest(try [UInt8](from: decoder)) else {
+      throw DecodingError.dataCorrupted(.init(codingPath: decoder.codingPath, debugDescription: "not 32 bytes"))
+    }
+    self = digest
+  }
+
+  package func encode(to encoder: any Encoder) throws { try self.bytes.encode(to: encoder) }
 
   package static func == (left: Digest, right: Digest) -> Bool { left.words == right.words }
 

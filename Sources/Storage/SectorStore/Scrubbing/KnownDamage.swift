@@ -2,8 +2,8 @@
 
 internal import Synchronization
 
-/// The known damage of an open store, found by scrubs and reads. It is not kept after a restart.
-package struct KnownDamage: Hashable, Sendable {
+/// The known damage of an open store, found by scrubs and reads. The store forgets it when it closes.
+package struct KnownDamage: Codable, Hashable, Sendable {
   /// The damaged places, in the order in which they were found.
   package private(set) var places: [DamagePlace] = []
   /// Number of damaged places beyond the limit. One place may be counted more than once.
@@ -32,6 +32,11 @@ package struct KnownDamage: Hashable, Sendable {
 
   private static func isIndex(_ place: DamagePlace) -> Bool { if case .index = place { true } else { false } }
 
+  mutating func add(_ other: KnownDamage) {
+    for place in other.places { self.note(place) }
+    self.omittedCount += Int(UInt32(clamping: other.omittedCount))
+  }
+
   mutating func remove(_ place: DamagePlace) { self.places.removeAll { $0 == place } }
 
   /// Resets the omitted findings at the start of a pass, which finds them again.
@@ -41,4 +46,7 @@ package struct KnownDamage: Hashable, Sendable {
 extension SectorStore {
   /// The damage that is known now. A place is removed when it is repaired, or found to be intact.
   package var knownDamage: KnownDamage { self.live.damage.withLock { $0 } }
+
+  /// Adds damage that was known before the store was opened. It may be outdated, because a repair checks each place.
+  package func addKnownDamage(_ damage: KnownDamage) { self.live.damage.withLock { $0.add(damage) } }
 }
