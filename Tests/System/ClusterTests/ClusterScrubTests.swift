@@ -246,6 +246,26 @@ struct ClusterScrubTests {
     }
   }
 
+  @Test("much lost data does not prevent other repairs, and is not reported after its removal")
+  func muchLost() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      _ = try await cluster.withClient { try await $0.write([UInt8](repeating: 1, count: 400 * 4_096), to: "/lost") }
+      try await cluster.expectAllApplied()
+      for member in cluster.members {
+        try cluster.overwrite("\(cluster.store(of: member))/data/sectors-000000", from: 50 * 4_096, count: 300 * 4_096)
+      }
+      _ = try await cluster.withClient { try await $0.write([UInt8](repeating: 2, count: 20 * 4_096), to: "/kept") }
+      try await cluster.expectAllApplied()
+      let sealed: Data = try await cluster.withClient { try await $0.sealedSector(5, of: $0.stat("/kept").id) }
+      #expect(try cluster.damage(sealed, of: 0) == 1)
+      #expect(try await cluster.scrub(0).omittedDamages > 0)
+      #expect(try cluster.damage(sealed, of: 0) == 1, "the sector was repaired")
+
+      try await cluster.btrpc("rm", "--permanent", "/lost")
+      try await eventually("no damage is omitted") { try await cluster.status(of: 0).scrub.omittedDamages == 0 }
+    }
+  }
+
   @Test("a backup and a new member lack only the data that no member has any more")
   func lostInCopies() async throws {
     var random = SeededRandom(for: "lost in copies")

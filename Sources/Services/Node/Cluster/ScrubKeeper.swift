@@ -160,6 +160,8 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       }) {
         self.beginPass(&work, request.number, rate: request.rate, isRequested: true)
       }
+      // Only a pass finds the omitted places again.
+      if self.cluster.store.knownDamage.hasRoomForOmitted { work.nextStepTime = .now }
       let isDue = work.nextStepTime <= .now && self.mayRunPass(work)
       if isDue, work.record.running == nil {
         let number = self.sharedState.withLock { shared in
@@ -225,6 +227,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       self.logger.error("the store is damaged", metadata: ["place": "\(place)"])
     }
     work.record.running?.foundCount += UInt64(step.damaged.count)
+    await self.repairUnlisted(among: step.damaged, &work)
     self.updateSharedStatus(work)
     guard step.next != nil else {
       // Repair the damage, or try once, before the pass counts as complete.
@@ -322,6 +325,16 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
       work.nextStoreReplacementRequestTime <= .now
     {
       await self.requestStoreReplacement(&work)
+    }
+  }
+
+  /// Tries once to repair the places for which the list of known damage has no room. Lost data can fill it for good.
+  private func repairUnlisted(among places: [DamagePlace], _ work: inout ScrubTaskState) async {
+    let listed: [DamagePlace] = self.cluster.store.knownDamage.places
+    let unlisted: [DamagePlace] = places.filter { !listed.contains($0) }
+    for (place, healing) in await self.healer.heal(unlisted) where healing == .healed {
+      self.cluster.store.removeOmittedDamage(count: 1)
+      self.recordRepairResult(healing, of: place, &work)
     }
   }
 

@@ -18,6 +18,9 @@ package struct KnownDamage: Codable, Hashable, Sendable {
 
   package var isEmpty: Bool { self.places.isEmpty && self.omittedCount == 0 }
 
+  /// Whether places were omitted, and the list is no longer full.
+  package var hasRoomForOmitted: Bool { self.omittedCount > 0 && self.places.count < Self.placesMax }
+
   mutating func note(_ place: DamagePlace) {
     switch place {
     case .blockMap, .index: self.hasIncludedIndex = true
@@ -39,6 +42,8 @@ package struct KnownDamage: Codable, Hashable, Sendable {
 
   mutating func remove(_ place: DamagePlace) { self.places.removeAll { $0 == place } }
 
+  mutating func removeOmitted(count: Int) { self.omittedCount -= min(count, self.omittedCount) }
+
   /// Resets the omitted findings at the start of a pass, which finds them again.
   mutating func forgetOmitted() { self.omittedCount = 0 }
 }
@@ -49,4 +54,7 @@ extension SectorStore {
 
   /// Adds damage that was known before the store was opened. It may be outdated, because a repair checks each place.
   package func addKnownDamage(_ damage: KnownDamage) { self.live.damage.withLock { $0.add(damage) } }
+
+  /// Notes the repair of places that ``knownDamage`` has only counted.
+  package func removeOmittedDamage(count: Int) { self.live.damage.withLock { $0.removeOmitted(count: count) } }
 }
