@@ -11,6 +11,16 @@ import Testing
 
 @Suite("Members that join and leave a cluster", .timeLimit(.minutes(15)), .timed)
 struct ClusterMembershipTests {
+  @Test("a member catches up although the leader has joined while it was away")
+  func unknownLeader() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      try await cluster.stop(2)
+      try await cluster.transferLeadership(to: try await cluster.add())
+      try await cluster.start(2)
+      try await cluster.settle()
+    }
+  }
+
   @Test("a cluster grows from one member to five under load, shrinks to one again, and loses nothing")
   func growAndShrink() async throws {
     var random = SeededRandom(for: "grow and shrink")

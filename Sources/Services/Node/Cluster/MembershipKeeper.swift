@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import GRPCCore
 internal import Inodes
 internal import Logging
@@ -57,6 +58,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     /// The state at the last check, if there was nothing to do.
     var lastIdleRevision: SectorCluster.StateRevision?
     var damageHandover = DamageHandoverPolicy()
+    var refusalHandover: RefusalHandoverPolicy = RefusalHandoverPolicy()
     /// The last term in which this member has logged that it leads.
     var loggedTerm: UInt64?
   }
@@ -217,11 +219,31 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         state.lastAnswerTimes[path] = MonotonicClock.now.nanoseconds
         state.runningIdentityQueries.remove(path)
       }
+      // The member knows this process, but perhaps only with a former store.
+      let isRefused: Bool = self.connections.status.contains { link in
+        link.member == answer.presentOrFutureMember && link.failure?.reason == "WRONG_MEMBER"
+      }
+      await self.handOver(ifRefused: isRefused, by: path)
     } catch {
       self.incarnations.checkRefusal(error)
       self.logger.debug("a process does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
       self.state.withLock { _ = $0.runningIdentityQueries.remove(path) }
+      await self.handOver(ifRefused: (error as? ConnectionError)?.isOwnCertificateRejected == true, by: path)
     }
+  }
+
+  private func handOver(ifRefused isRefused: Bool, by path: TreePath) async {
+    let status: ReplicaStatus = self.cluster.replica.status
+    let now: UInt64 = MonotonicClock.now.nanoseconds
+    let heard: [MemberID] = status.members.filter { $0.lastHeard.nanoseconds + Self.silenceBeforeIdentityQuery > now }
+      .map(\.member)
+    let voters: [MemberID] = status.membership.voters.filter { heard.contains($0) }
+    guard let member = self.cluster.members.member(at: path), !heard.contains(member),
+      let successor = RefusalHandoverPolicy.successor(of: status.member, among: voters),
+      self.state.withLock({ $0.refusalHandover.shouldHandOver(isRefused: isRefused, by: member, at: .now) })
+    else { return }
+    self.logger.notice("handing leadership over, because a member refuses this leader", metadata: ["member": "\(path)"])
+    _ = await self.cluster.replica.transferLeadership(to: successor)
   }
 
   private func changeMembership(_ status: ReplicaStatus, to wanted: Set<MemberID>) async {
