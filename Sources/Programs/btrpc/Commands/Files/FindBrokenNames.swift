@@ -11,8 +11,9 @@ struct FindBrokenNames: ClientCommand {
     commandName: "check",
     abstract: "Find names whose files are missing or damaged.",
     discussion: """
-      Checks a directory and everything below it that you may list. Symbolic links are not followed. Contents are not \
-      read; 'btrpc cluster scrub' does that.
+      Checks a directory and everything below it that you may list. Symbolic links are not followed. Contents are \
+      read only where 'btrpc cluster status' shows you damage, so run 'btrpc cluster scrub --wait' first. If the \
+      status cannot list all damage, all files of that cluster are read.
 
       Exit status: 0 when nothing is wrong, or all problems were removed; 1 when problems are left.
 
@@ -33,7 +34,9 @@ struct FindBrokenNames: ClientCommand {
   func run(_ client: Client) async throws {
     guard let path = self.path ?? RemotePath(argument: "/") else { return }
     let report = BrokenNamesReport(json: self.options.json)
-    try await TreeCheck(client: client, removesDanglingNames: self.removesDanglingNames, report: report).run(path)
+    try await TreeCheck(
+      client: client, removesDanglingNames: self.removesDanglingNames, report: report, damage: ReportedDamage(client)
+    ).run(path)
     guard try report.finish() else { throw ExitCode.failure }
   }
 }
@@ -139,12 +142,15 @@ private struct TreeCheck: Sendable {
   let client: Client
   let removesDanglingNames: Bool
   let report: BrokenNamesReport
+  let damage: ReportedDamage
 
   func run(_ path: RemotePath) async throws {
     self.report.countName()
     let type: FileType
     do {
-      type = try await self.client.stat(path.text).type
+      let info = try await self.client.stat(path.text)
+      type = info.type
+      if type == .file { try await self.checkContent(of: info.id, at: path, nil) }
     } catch let error as BlocktreeError {
       guard error.reason == .dataLoss else { throw PathFailure(path: path.text, error: error) }
       return try await self.reportProblem(error, at: path, nil)
@@ -156,7 +162,9 @@ private struct TreeCheck: Sendable {
         for try await entry in self.client.list(directory.text, includesInfo: true) {
           self.report.countName()
           let place = directory.appending(entry.name)
-          if try await self.checkLeadsToFile(entry, at: place), entry.type == .directory { below.append(place) }
+          guard try await self.checkLeadsToFile(entry, at: place) else { continue }
+          if entry.type == .directory { below.append(place) }
+          if entry.type == .file { try await self.checkContent(of: entry.id, at: place, entry) }
         }
       } catch let error as BlocktreeError {
         if directory == path, error.reason == .permissionDenied { throw PathFailure(path: path.text, error: error) }
@@ -182,6 +190,16 @@ private struct TreeCheck: Sendable {
     } catch let error as BlocktreeError {
       try await self.reportProblem(error, at: path, entry)
       return false
+    }
+  }
+
+  /// Reads a file if its cluster has reported damage, and reports a failure.
+  private func checkContent(of file: FileID, at path: RemotePath, _ entry: DirectoryEntry?) async throws {
+    guard await self.damage.mayInclude(file, at: path) else { return }
+    do {
+      try await self.client.read(path.text) { (parts: FileReader) in for try await _ in parts {} }
+    } catch let error as BlocktreeError {
+      try await self.reportProblem(error, at: path, entry)
     }
   }
 
