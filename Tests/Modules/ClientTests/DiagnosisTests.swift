@@ -445,6 +445,16 @@ struct DiagnosisTests {
       [(.warning, "data of /node1 may still be damaged"), (.warning, "data of /node2 may still be damaged")])
   }
 
+  @Test("An only member with a damaged index is told to save its files, and to keep its former stores")
+  func onlyCopy() {
+    var status = Self.status(1, of: 1)
+    status.scrub.damages = [.with { $0.cause = .needsNewStore }]
+    status.storesSetAside = ["generation-1.superseded-1"]
+    let findings = Self.diagnosis([Self.process(status)]).findings
+    #expect(findings.first?.command == "btrpc get -r / FOLDER")
+    #expect(!findings.contains { $0.command == "rm -r DIR/generation-1.superseded-1" })
+  }
+
   @Test("Members that lag, or that their leader does not hear, are listed")
   func lags() {
     var leader = Self.status(1)

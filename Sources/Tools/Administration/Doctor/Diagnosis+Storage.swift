@@ -186,6 +186,11 @@ extension Diagnosis {
               "btrpc check \(ShellWord.quoted(process.directory))"))
         case .failed:
           findings.append(Finding(.critical, [name], problem, "replace its disk, and then verify the data", again))
+        case .needsNewStore where status.members.count == 1:
+          findings.append(
+            Finding(
+              .critical, [name], problem, "backups can fail now; copy the files out, and then restore a backup",
+              "btrpc get -r \(ShellWord.quoted(process.directory)) FOLDER"))
         default: findings.append(Finding(.warning, [name], problem, "retry the repair", again))
         }
       } else if scrub.omittedDamages > 0 || scrub.last.healed < scrub.last.found {
@@ -197,12 +202,17 @@ extension Diagnosis {
             "check whether its disk is failing", "smartctl --all DEVICE"))
       }
       if !status.storesSetAside.isEmpty {
+        let hasDamage: Bool = facts.processes.contains {
+          $0.directory == process.directory && $0.status?.scrub.damages.isEmpty == false
+        }
         findings.append(
           Finding(
             status.storesSetAside.count > 2 ? .warning : .info, [name],
             "\(name) has set stores aside: \(self.list(status.storesSetAside))",
-            "look at its disk, and remove them on its machine",
-            "rm -r DIR/\(ShellWord.quoted(status.storesSetAside[0]))"))
+            hasDamage
+              ? "keep them while data is damaged, because they may have its last good copy"
+              : "look at its disk, and remove them on its machine",
+            hasDamage ? again : "rm -r DIR/\(ShellWord.quoted(status.storesSetAside[0]))"))
       }
       return findings
     }
