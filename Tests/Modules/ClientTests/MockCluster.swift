@@ -167,6 +167,8 @@ final class MockCluster: Sendable {
     var lostLockRequestCount = 0
     /// The lease of open files, in milliseconds.
     var leaseMs: UInt32 = 5_000
+    /// The address of an open file whose renewals succeed without extending its lease.
+    var expiringFile: String?
     /// Number of renewals of each open file, by address.
     var keptFiles: [String: Int] = [:]
     /// Number of calls that renewed open files.
@@ -919,7 +921,9 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
       for address in request.openFiles { state.keptFiles[address, default: 0] += 1 }
       state.keepingCount += 1
     }
-    return .with { $0.files = request.openFiles.map { _ in .with { $0.leaseMs = self.leaseMs } } }
+    let expiring: String? = self.cluster.state.withLock { $0.expiringFile }
+    let leases: [UInt32] = request.openFiles.map { $0 == expiring ? 1 : self.leaseMs }
+    return .with { $0.files = leases.map { lease in .with { $0.leaseMs = lease } } }
   }
 
   func lockFile(

@@ -65,6 +65,21 @@ struct OpenFileChangeTests {
     }
   }
 
+  @Test("A lock is taken over if its process answers, but no longer extends the lease")
+  func expiringLease() async throws {
+    try await MockCluster.run(1) { cluster in
+      cluster.state.withLock { $0.leaseMs = 16_000 }
+      try await cluster.withClient(knowing: [0]) { client in
+        try await client.withLockedFile("/file", .exclusive) { _ in
+          cluster.state.withLock { $0.expiringFile = $0.lockHolder }
+          try await eventually("another open file has the lock") {
+            cluster.state.withLock { $0.lockHolder != $0.expiringFile }
+          }
+        }
+      }
+    }
+  }
+
   @Test("A lock is taken over at another process if the addresses of the former one do not answer")
   func unreachableLockHolder() async throws {
     // Connecting to all of them takes longer than the lease.

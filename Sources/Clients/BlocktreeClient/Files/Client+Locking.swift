@@ -136,11 +136,11 @@ private final class HeldLock: Sendable {
   func holdUntilLost() async {
     while !Task.isCancelled {
       let file = self.file.withLock { $0 }
-      let end = file.leaseEnd - Client.lockSafetyMargin
-      do {
-        guard try await file.confirmLocks(within: Self.answerTimeout) else { return }
-      } catch {
-        guard await self.takeOver(from: file, until: end) else { return }
+      let hasLocks: Bool? = try? await file.confirmLocks(within: Self.answerTimeout)
+      if hasLocks == false { return }
+      // A process without contact to the leader still answers, but its lease runs out.
+      if hasLocks == nil || file.isLeaseHalfOver {
+        guard await self.takeOver(from: file, until: file.leaseEnd - Client.lockSafetyMargin) else { return }
         continue
       }
       guard (try? await Task.sleep(for: Self.checkInterval)) != nil else { return }

@@ -16,6 +16,8 @@ extension OpenFile {
   /// Whether the lease has ended, so that this program can no longer rely on the file.
   func isLeaseExpired(_ now: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.leaseEnd <= now } }
 
+  var isLeaseHalfOver: Bool { self.state.withLock { $0.leaseEnd - ContinuousClock.now < $0.lease / 2 } }
+
   /// The time of the next renewal, or the end of the lease if that is earlier.
   var nextLeaseCheck: ContinuousClock.Instant {
     self.state.withLock { state in

@@ -25,8 +25,10 @@ WAIT_MAX: float = 2.0
 ANSWER_TIMEOUT: float = 2.0
 RENEWAL_INTERVAL: float = 1.0
 RETRY_PAUSE: float = 0.1
-# A lock counts as lost after this part of its lease, so that the program has time to stop.
-SAFE_PART: float = 0.8
+# A lock counts as lost this long before its lease ends, so that the program has time to stop.
+LEASE_MARGIN: float = 2.0
+# A process without contact to the leader still answers, but its lease runs out. Below this, the lock moves.
+LEASE_MS_MIN: int = 5000
 OPENING_COUNT_MAX: int = 8
 
 
@@ -110,7 +112,7 @@ class LockLease:
             kept = ask(opening.connection, "KeepFiles", request, ANSWER_TIMEOUT).files[0]
             if kept.has_lost_locks:
                 return False
-            if kept.lease_ms:
+            if kept.lease_ms >= LEASE_MS_MIN:
                 self._must_move = False
                 opening.proof = kept.proof or opening.proof
                 self._extend(asked, kept.lease_ms)
@@ -122,7 +124,7 @@ class LockLease:
             self._openings.pop().close()
 
     def _extend(self, asked: float, lease_ms: int) -> None:
-        self.end = max(self.end, asked + lease_ms / 1000 * SAFE_PART)
+        self.end = max(self.end, asked + lease_ms / 1000 - LEASE_MARGIN)
 
     def _lock(self, wait: float, timeout: float, former_holder: bytes = b"") -> int:
         opening, asked = self._openings[-1], now()

@@ -24,3 +24,13 @@ def test_closing_a_domain_releases_its_locks(domain, folder):
         lock = other.lock(f"{folder}/new", shared=True)
     assert not lock.is_held
     domain.lock(lock.path, timeout=0).release()
+
+
+def test_a_lock_moves_when_its_lease_runs_out(domain, path, monkeypatch):
+    lease = _lock.LockLease(domain._router, path, shared=False)
+    lease.acquire(0, 300)
+    with monkeypatch.context() as patch:
+        patch.setattr(_lock, "ask", lambda *_: _lock.fs.KeepFilesResponse(files=[{"lease_ms": 4000}]))
+        patch.setattr(lease, "_move", lambda _: "moved")
+        assert lease.renew() == "moved"
+    lease.release()
