@@ -4,11 +4,14 @@ package blocktree
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"sync"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 )
 
 // renewalInterval is the time between two renewals of a lock.
@@ -23,8 +26,9 @@ type LockOptions struct {
 // Lock is an advisory lock on a whole file. The client renews it until Unlock, and moves it to another process if its
 // process stops. Several goroutines can use it.
 type Lock struct {
-	path  string
-	token uint64
+	path   string
+	fileID *blocktreev1.FileId
+	token  uint64
 	// Ends when the lock is lost or released.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -52,6 +56,27 @@ func (c *Client) TryLock(ctx context.Context, path string, options *LockOptions)
 }
 
 func (c *Client) lock(ctx context.Context, path string, options *LockOptions, waits bool) (*Lock, error) {
+	for {
+		lock, err := c.lockFile(ctx, path, options, waits)
+		if err != nil {
+			return nil, err
+		}
+		// The former holder may have removed or replaced the file. Its lock would then exclude no later client.
+		info, err := c.Stat(ctx, path)
+		isUsable := err == nil && proto.Equal(info.message.FileId, lock.fileID) && lock.Err() == nil
+		// The caller may be permitted only to write the file.
+		if isUsable || errors.Is(err, fs.ErrPermission) {
+			return lock, nil
+		}
+		_ = lock.Unlock()
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+}
+
+// lockFile locks the file that has the path when the wait begins.
+func (c *Client) lockFile(ctx context.Context, path string, options *LockOptions, waits bool) (*Lock, error) {
 	lease := &lockLease{client: c, path: path, kind: blocktreev1.LockKind_LOCK_KIND_EXCLUSIVE}
 	if options != nil && options.Shared {
 		lease.kind = blocktreev1.LockKind_LOCK_KIND_SHARED
@@ -62,7 +87,7 @@ func (c *Client) lock(ctx context.Context, path string, options *LockOptions, wa
 		return nil, err
 	}
 	lock := &Lock{
-		path: path, token: lease.token, validUntil: lease.validUntil,
+		path: path, fileID: lease.openings[0].GetInfo().GetFileId(), token: lease.token, validUntil: lease.validUntil,
 		unlocking: make(chan struct{}), unlocked: make(chan struct{}),
 	}
 	c.mutex.Lock()

@@ -72,6 +72,10 @@ func (p *lockingProcess) OpenFile(context.Context, *blocktreev1.OpenFileRequest)
 	return &blocktreev1.OpenFileResponse{OpenFile: name, Holder: []byte(name)}, nil
 }
 
+func (p *lockingProcess) Stat(context.Context, *blocktreev1.StatRequest) (*blocktreev1.StatResponse, error) {
+	return &blocktreev1.StatResponse{Info: &blocktreev1.FileInfo{}}, nil
+}
+
 func (p *lockingProcess) LockFile(
 	_ context.Context, request *blocktreev1.LockFileRequest,
 ) (*blocktreev1.LockFileResponse, error) {

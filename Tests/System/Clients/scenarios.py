@@ -491,6 +491,19 @@ def locks_exclude_and_tokens_grow(scene: Scene, client: Driver) -> None:
     expect_equal(scene.content(scene.file), FORMER)
 
 
+@scenario()
+def waiter_locks_the_file_that_has_the_path_now(scene: Scene, client: Driver) -> None:
+    scene.put(scene.file, FORMER)
+    first = lock(client, scene.file)
+    second = client.start("lock", scene.file, wait=True)
+    client.start("lock", scene.file).fails("LOCKED")
+    scene.put(scene.file, b"new")
+    unlock(first)
+    second.events("paused")
+    client.start("lock", scene.file).fails("LOCKED")
+    unlock(second)
+
+
 # Watches
 
 

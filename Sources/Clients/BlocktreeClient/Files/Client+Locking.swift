@@ -14,7 +14,7 @@ extension Client {
   /// then.
   ///
   /// - Parameters:
-  ///   - path: symbolic links are followed.
+  ///   - path: symbolic links are followed. The lock is on the file that has this path when the wait ends.
   ///   - mode: creates a missing file, empty and with these mode bits. Only for an exclusive lock.
   ///   - patience: how long to wait for other clients; nil for no limit.
   ///   - body: is given the fencing token; see ``OpenFile/lock(_:_:patience:)``.
@@ -23,15 +23,41 @@ extension Client {
     _ path: String, _ kind: FileLockKind, creating mode: FileMode? = nil, patience: Duration? = nil,
     _ body: @escaping @Sendable (UInt64) async throws -> Result
   ) async throws -> Result {
+    let deadline: ContinuousClock.Instant? = patience.map { ContinuousClock.now + $0 }
+    while true {
+      let result: Result? = try await self.withHeldLock(path, kind, creating: mode, until: deadline) {
+        (file: FileInfo, token: UInt64) async throws -> Result? in
+        guard try await self.isStill(file, at: path) else { return .none }
+        try Task.checkCancellation()
+        return .some(try await body(token))
+      }
+      if let result { return result }
+    }
+  }
+
+  /// The former holder may have removed or replaced the file. Its lock would then exclude no later client.
+  private func isStill(_ file: FileInfo, at path: String) async throws -> Bool {
+    do { return try await self.stat(path).id == file.id } catch let error as BlocktreeError {
+      if error.reason == .notFound { return false }
+      // A caller may be permitted only to write the file.
+      guard error.reason == .permissionDenied else { throw error }
+      return true
+    }
+  }
+
+  private func withHeldLock<Result: Sendable>(
+    _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
+    _ body: @escaping @Sendable (FileInfo, UInt64) async throws -> Result
+  ) async throws -> Result {
     var client = self
     client.reopensFiles = true
     let path = try TreePath(parsing: self.treePath(path))
-    let (lock, token) = try await HeldLock.acquire(kind, on: path, creating: mode, patience: patience, client)
+    let (lock, token) = try await HeldLock.acquire(kind, on: path, creating: mode, until: deadline, client)
     let result: Swift.Result<Result, any Error>
     do {
       result = .success(
         try await withThrowingTaskGroup(of: Result?.self) { group in
-          group.addTask { try await body(token) }
+          group.addTask { try await body(lock.info, token) }
           group.addTask {
             await lock.holdUntilLost()
             return nil
@@ -77,11 +103,13 @@ private final class HeldLock: Sendable {
     self.file = Mutex(file)
   }
 
+  var info: FileInfo { self.file.withLock { $0.info } }
+
   /// Opens a file and waits for the lock.
   static func acquire(
-    _ kind: FileLockKind, on path: TreePath, creating mode: FileMode?, patience: Duration?, _ client: Client
+    _ kind: FileLockKind, on path: TreePath, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
+    _ client: Client
   ) async throws -> (lock: HeldLock, token: UInt64) {
-    let deadline = patience.map { ContinuousClock.now + $0 }
     /// The last open file that may have got the lock.
     var former: OpenFile?
     while true {

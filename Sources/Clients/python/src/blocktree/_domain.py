@@ -6,8 +6,10 @@ from __future__ import annotations
 import builtins
 import io
 import logging
+import math
 import os
 import posixpath
+import time
 import weakref
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, BinaryIO, Literal, TypeVar, overload
@@ -268,10 +270,24 @@ class Domain:
 
         Waits for other clients without a limit, or for `timeout` seconds: then the reason of the error is LOCKED.
         """
-        lock = Lock(self._router, os.fsdecode(path), shared, timeout, self.timeout)
-        with GUARD.lock:
-            self._locks.add(lock)
-        return lock
+        deadline: float = math.inf if timeout is None else time.monotonic() + timeout
+        while True:
+            lock = Lock(self._router, os.fsdecode(path), shared, deadline - time.monotonic(), self.timeout)
+            with GUARD.lock:
+                self._locks.add(lock)
+            is_usable: bool = False
+            try:
+                # The former holder may have removed or replaced the file. Its lock would then exclude no later client.
+                is_usable = self.stat(path).file_id == lock._file_id and lock.is_held
+            except FileNotFoundError:
+                pass
+            except PermissionError:
+                is_usable = True  # The caller may be permitted only to write the file.
+            finally:
+                if not is_usable:
+                    lock._stop()
+            if is_usable:
+                return lock
 
     def watch(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Iterator[fs.WatchResponse]:
         """Yields the changes of a file, or of a directory and the names in it, as they happen.

@@ -185,7 +185,7 @@ class LockLease:
 class Lock:
     """A lock on a whole file, from `Domain.lock`. A thread renews it until it is released."""
 
-    def __init__(self, router: Router, path: str, shared: bool, wait: float | None, timeout: float) -> None:
+    def __init__(self, router: Router, path: str, shared: bool, wait: float, timeout: float) -> None:
         self.path: str = path
         self._lease: LockLease = LockLease(router, path, shared)
         self._pid: int = os.getpid()
@@ -195,7 +195,8 @@ class Lock:
         self._stopping: threading.Lock = threading.Lock()
         try:
             #: The fencing token, which is larger than that of every earlier lock in the same cluster.
-            self.token: int = self._lease.acquire(math.inf if wait is None else wait, timeout)
+            self.token: int = self._lease.acquire(wait, timeout)
+            self._file_id: types.FileId = self._lease._openings[-1].file_id
             self._renewer.start()
         except BaseException:
             self._lease.release()
