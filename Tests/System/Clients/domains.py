@@ -42,6 +42,17 @@ class Domain:
         for process in self._addresses.keys() - self._running.keys():
             self._start(process)
 
+    @contextlib.contextmanager
+    def stopped(self, process: str) -> Iterator[None]:
+        """Stops a process in good order, and starts it again afterwards."""
+        node = self._running.pop(process)
+        node.terminate()
+        node.wait()
+        try:
+            yield
+        finally:
+            self._start(process)
+
     def close(self) -> None:
         for process in list(self._running):
             self._kill(process)

@@ -600,6 +600,14 @@ def interrupted_call_is_not_retried(scene: Scene, client: Driver) -> None:
 
 
 @scenario(needs_owner=True)
+def service_survives_an_orderly_restart(scene: Scene, client: Driver) -> None:
+    scene.host(client)
+    with scene.domain.stopped("/node1"):
+        pass
+    eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
+
+
+@scenario(needs_owner=True)
 def hosting_needs_a_process(scene: Scene, client: Driver) -> None:
     client.start("host", scene.directory, service=scene.service).fails("PEER_UNREACHABLE")
 

@@ -274,7 +274,7 @@ class Services:
         except Error as error:
             if self.is_closed:
                 return was_taken
-            if error.code is not grpc.StatusCode.UNAVAILABLE:
+            if error.code is not grpc.StatusCode.UNAVAILABLE and error.reason != "ACTOR_STOPPED":
                 raise error from None
             process.drop(connection)
         finally:
