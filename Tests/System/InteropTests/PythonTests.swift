@@ -70,7 +70,9 @@ extension OtherLanguageTests {
       environment["BLOCKTREE_PROFILE"] = try top.profile
       environment["TEST_FOLDER"] = "\(top)"
       // A member may not host services in the root directory.
-      let choice = top == .root ? "" : usually("test_fsspec or test_moves or test_locks", soak: "not test_forks")
+      let choice =
+        top == .root
+        ? "" : usually("test_fsspec or test_moves or test_locks", soak: "not (test_forks or test_services)")
       let options = ["--quiet", "--tb=short", "-p", "no:cacheprovider", "--basetemp=\(scene.directory)/pytest"]
       let end = try await Program.run(
         Installed.python, ["-m", "pytest", "\(Installed.clients)/python/ecosystem", "-k", choice] + options,

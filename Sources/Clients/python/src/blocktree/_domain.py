@@ -74,7 +74,8 @@ class Domain:
         self.close()
 
     def close(self) -> None:
-        """Releases all locks, closes all connections, and cancels running calls."""
+        """Lets hosted services finish their sent messages. Then releases all locks, and ends connections and calls."""
+        self._services.stop_hosting()
         with GUARD.lock:
             locks = list(self._locks)
             self._is_closed = True

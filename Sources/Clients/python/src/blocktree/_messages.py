@@ -10,6 +10,7 @@ import logging
 import queue
 import random
 import time
+import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass
@@ -104,11 +105,17 @@ class Services:
         self._hosts: dict[tuple[str, str], tuple[Process, float]] = {}
         self.is_closed = False
         self._streams: set[Any] = set()
+        self._mailboxes: weakref.WeakSet[Mailbox] = weakref.WeakSet()
 
-    def close(self) -> None:
+    def stop_hosting(self) -> None:
+        """Takes no further messages, and waits for the confirmed ones, whose handlers may need the connections."""
         self.is_closed = True
         for stream in list(self._streams):
             stream.cancel()
+        for mailbox in list(self._mailboxes):
+            mailbox.drain()
+
+    def close(self) -> None:
         for process in list(self._processes.values()):
             process.close()
 
@@ -219,6 +226,7 @@ class Services:
         pause = PAUSE_MIN
         was_hosted = False
         with closing(Mailbox()) as mailbox:
+            self._mailboxes.add(mailbox)
             while not self.is_closed:
                 try:
                     processes = self.find(directory)

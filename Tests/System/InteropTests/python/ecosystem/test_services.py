@@ -21,3 +21,19 @@ threading.Thread(target=run, args=[Mailbox()]).start()
 
 def test_messages_are_handled_after_the_main_thread():
     assert subprocess.check_output([sys.executable, "-c", LATE_PROGRAM]) == b"handled\n"
+
+
+def test_handlers_can_use_a_domain_that_is_closing(domain, path):
+    def store(message):
+        while not host._services.is_closed:
+            time.sleep(0.01)
+        host.append(path, message.data)
+
+    is_hosted = threading.Event()
+    with blocktree.connect() as host:
+        options = {"is_hosted": lambda _: is_hosted.set()}
+        threading.Thread(target=host.host, args=["/", {"store": store}], kwargs=options).start()
+        assert is_hosted.wait(300)
+        for data in b"1", b"2":
+            domain.send("/", "store", data)
+    assert domain.read(path) == b"former12"
