@@ -77,8 +77,10 @@ class Mailbox:
         self._is_closed: bool = False
         atexit.register(self.drain)
 
-    def add_call(self, handle: Callable[[], None]) -> None:
-        self._calls.add(lambda: None if self._is_closed else handle())
+    def add_call(self, handle: Callable[[], None], time_left: float) -> None:
+        # The process sends further calls when earlier ones have expired, even if their handlers still run.
+        end: float = time.monotonic() + time_left
+        self._calls.add(lambda: None if self._is_closed or time.monotonic() >= end else handle())
 
     def add_message(self, handle: Callable[[], None], can_refuse: bool) -> bool:
         """Returns whether there was room. Waits without a limit if the process cannot pass a refusal on."""

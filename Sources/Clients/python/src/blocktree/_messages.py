@@ -7,6 +7,7 @@ import asyncio
 import functools
 import inspect
 import logging
+import math
 import queue
 import random
 import time
@@ -273,7 +274,7 @@ class Services:
                 message = response.message
                 handle = functools.partial(self._handle, message, services, requests)
                 if message.call:
-                    mailbox.add_call(handle)
+                    mailbox.add_call(handle, message.time_left_ms / 1000 or math.inf)
                 elif mailbox.add_message(handle, can_refuse):
                     # The sender waits for this confirmation.
                     requests.put(messages.AttachRequest(replies=messages.Replies(received=1)))

@@ -37,3 +37,12 @@ def test_handlers_can_use_a_domain_that_is_closing(domain, path):
         for data in b"1", b"2":
             domain.send("/", "store", data)
     assert domain.read(path) == b"former12"
+
+
+def test_an_expired_call_is_skipped():
+    mailbox, expired, current = _mailbox.Mailbox(), threading.Event(), threading.Event()
+    mailbox.add_call(expired.set, 0)
+    mailbox.add_call(current.set, 300)
+    assert current.wait(300)
+    mailbox.close()
+    assert not expired.is_set()
