@@ -284,6 +284,20 @@ func TestServices(t *testing.T) {
 	}
 }
 
+func TestConfirmedMessagesOutlastTheService(t *testing.T) {
+	ctx, stop := context.WithCancel(limited(t))
+	result := errors.New("the message was not handled")
+	mailbox := newMailbox(ctx, func(handling context.Context, _ *Message) ([]byte, error) {
+		<-ctx.Done()
+		result = handling.Err()
+		return nil, nil
+	})
+	mailbox.add(&blocktreev1.Message{})
+	stop()
+	mailbox.close()
+	must(t, result)
+}
+
 // A process that is reached by the port of another program, as btrpc forward opens one.
 func TestChosenAddress(t *testing.T) {
 	domain := newDomain(t, 1)

@@ -48,11 +48,14 @@ func (r Refusal) Error() string { return string(r) }
 type Handler func(ctx context.Context, message *Message) ([]byte, error)
 
 // Serve hosts a service in a directory until the context ends. When the process that it uses stops, it goes on at
-// another process of the directory.
+// another process of the directory. Before it returns, it handles the sent messages that it has received. Their context
+// ends only if a handler then takes more than ten seconds.
 //
 // It takes the ownership of the directory or of the root directory, or a credential in the directory that names the
 // service. Otherwise the error is [fs.ErrPermission].
 func (c *Client) Serve(ctx context.Context, directory string, service string, handle Handler) error {
+	mailbox := newMailbox(ctx, handle)
+	defer mailbox.close()
 	pause := attachPauseMin
 	for {
 		processes, err := c.members(ctx, directory)
@@ -62,7 +65,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
 		for i := range processes {
 			var wasHosted bool
-			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle)
+			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox)
 			if wasHosted {
 				pause = attachPauseMin
 				break
@@ -97,7 +100,7 @@ type hosting struct {
 }
 
 // serveAt hosts a service at one process until the stream ends. It reports whether callers could reach the service.
-func serveAt(ctx context.Context, process *process, service string, handle Handler) (bool, error) {
+func serveAt(ctx context.Context, process *process, service string, handle Handler, mailbox *mailbox) (bool, error) {
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := blocktreev1.NewRelayServiceClient(process.connection(longCall)).Attach(streaming)
@@ -112,18 +115,8 @@ func serveAt(ctx context.Context, process *process, service string, handle Handl
 		return false, err
 	}
 	var handlers sync.WaitGroup
-	told := make(chan *blocktreev1.Message, waitingCountMax)
-	mailbox := &mailbox{messages: told, canRefuse: first.GetRegistered().GetTakesConfirmations()}
-	handlers.Add(1)
-	go func() {
-		defer handlers.Done()
-		for message := range told {
-			// The sender knows that it was received: it is handled even if the stream has ended.
-			_, _ = handle(ctx, newMessage(message))
-		}
-	}()
+	mailbox.canRefuse = first.GetRegistered().GetTakesConfirmations()
 	defer func() {
-		close(told)
 		// No caller gets the answers any more.
 		cancel()
 		handlers.Wait()
