@@ -279,6 +279,16 @@ func TestServices(t *testing.T) {
 	if err := <-ended; err != context.Canceled {
 		t.Errorf("the service ends with %v", err)
 	}
+	go func() {
+		ended <- client.Serve(ctx, "/", "shout", func(context.Context, *Message) ([]byte, error) {
+			return []byte("HELLO"), nil
+		})
+	}()
+	eventually(t, "the service answers again", call)
+	client.Close()
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		t.Errorf("the service of a closed client ends with %v", err)
+	}
 	if err := ann.Serve(ctx, "/", "shout", nil); !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("Ann may host: %v", err)
 	}

@@ -54,6 +54,12 @@ type Handler func(ctx context.Context, message *Message) ([]byte, error)
 // It takes the ownership of the directory or of the root directory, or a credential in the directory that names the
 // service. Otherwise the error is [fs.ErrPermission].
 func (c *Client) Serve(ctx context.Context, directory string, service string, handle Handler) error {
+	if err := c.begin(); err != nil {
+		return err
+	}
+	c.mutex.Lock()
+	background := c.background
+	c.mutex.Unlock()
 	mailbox := newMailbox(ctx, handle)
 	defer mailbox.close()
 	pause := attachPauseMin
@@ -83,6 +89,8 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 		}
 		select {
 		case <-time.After(pause):
+		case <-background.Done():
+			return newClosedError()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
