@@ -294,6 +294,17 @@ func TestServices(t *testing.T) {
 	}
 }
 
+func TestMessagesNeedNoParentCluster(t *testing.T) {
+	domain := newDomain(t, 1)
+	domain.run("btrpc", "mkdir", "/site")
+	domain.add("/site/node2")
+	domain.run("btrpc", "mkdir", "/site/people")
+	ann := domain.client(domain.addUser("/site/people/ann"))
+	domain.kill("/node1")
+	_, err := ann.Call(limited(t), "/site", "missing", nil)
+	expectReason(t, err, "NO_SUCH_SERVICE")
+}
+
 func TestConfirmedMessagesOutlastTheService(t *testing.T) {
 	ctx, stop := context.WithCancel(limited(t))
 	result := errors.New("the message was not handled")

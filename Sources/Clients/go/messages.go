@@ -4,7 +4,6 @@ package blocktree
 
 import (
 	"context"
-	"path"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
@@ -138,11 +137,7 @@ func (c *Client) find(ctx context.Context, scope string, kind blocktreev1.FindKi
 		return scope, c.cluster(scope).all(), nil
 	}
 	var found *blocktreev1.FoundProcesses
-	// The credentials of a directory's processes are stored by the cluster above it.
-	operation := operation{path: path.Dir(scope), subject: scope, isRepeatable: true}
-	if kind == blocktreev1.FindKind_FIND_KIND_NEAREST {
-		operation.path = scope
-	}
+	operation := operation{path: scope, subject: scope, isRepeatable: true}
 	err := c.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.FindRequest{Scope: scope, Kind: kind}
 		answer, err := blocktreev1.NewDiscoveryServiceClient(a.ClientConn).Find(ctx, request)
