@@ -40,9 +40,17 @@ func TestFS(t *testing.T) {
 	file, err := client.Open(ctx, "/tree/a/letter")
 	must(t, err)
 	defer file.Close()
+	_, err = file.Read(make([]byte, 3))
+	must(t, err)
 	must(t, client.WriteFile(ctx, "/tree/a/letter", []byte("Other.")))
 	_, err = file.ReadAt(make([]byte, 1), 1)
 	expectReason(t, err, "CONFLICT")
+	file.Seek(1, io.SeekStart)
+	if rest, err := io.ReadAll(file); err != nil || string(rest) != "ello." {
+		t.Errorf("a seek within the received piece gives %q, %v", rest, err)
+	}
+	file.Seek(100, io.SeekStart)
+	io.ReadAll(file)
 	file.Seek(1, io.SeekStart)
 	_, err = io.ReadAll(file)
 	expectReason(t, err, "CONFLICT")

@@ -30,8 +30,8 @@ type File struct {
 
 	stream blocktreev1.FilesystemService_ReadClient
 	cancel context.CancelFunc
-	// Received, and not read yet.
-	data []byte
+	// The last received piece, and its unread part.
+	piece, data []byte
 	// Where in the file the next data begin that are received.
 	position   uint64
 	stallCount int
@@ -101,7 +101,7 @@ func (f *File) begin(first *blocktreev1.ReadResponse) error {
 }
 
 func (f *File) receive(data []byte) {
-	f.data = data
+	f.piece, f.data = data, data
 	f.position += uint64(len(data))
 	if len(data) > 0 {
 		f.stallCount = 0
@@ -116,9 +116,12 @@ func (f *File) Read(buffer []byte) (int, error) {
 	if f.isClosed {
 		return 0, newClosedFileError()
 	}
-	if uint64(f.offset) != f.position-uint64(len(f.data)) {
+	left := int64(f.position) - f.offset
+	if 0 <= left && left <= int64(len(f.piece)) && (f.err == nil || f.err == io.EOF) {
+		f.data = f.piece[len(f.piece)-int(left):]
+	} else if left != int64(len(f.data)) {
 		f.cancel()
-		f.position, f.data = uint64(f.offset), nil
+		f.position, f.piece, f.data = uint64(f.offset), nil, nil
 		if f.err = io.EOF; f.offset < f.info.Size() {
 			f.err = f.request()
 		}
@@ -150,8 +153,8 @@ func (f *File) Read(buffer []byte) (int, error) {
 	return count, nil
 }
 
-// Seek sets the offset of the next Read, which requests the file again from there. If the file has changed by then,
-// Read fails with the reason CONFLICT.
+// Seek sets the offset of the next Read. Outside the last received piece, Read requests the file again, and fails with
+// the reason CONFLICT if it has changed.
 func (f *File) Seek(offset int64, whence int) (int64, error) {
 	if f.isClosed {
 		return 0, newClosedFileError()
