@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
@@ -10,6 +11,9 @@ from ._domain import Domain
 from ._search import Search
 from ._trees import DomainTree, Entry
 from .v1 import filesystem_pb2 as fs
+from .v1.types_pb2 import FILE_TYPE_DIRECTORY, FILE_TYPE_SYMBOLIC_LINK
+
+TYPE_BITS: dict[int, int] = {FILE_TYPE_DIRECTORY: stat.S_IFDIR, FILE_TYPE_SYMBOLIC_LINK: stat.S_IFLNK}
 
 
 def error_handler(on_error: Any) -> Callable[[Exception], object] | None:
@@ -40,7 +44,7 @@ class Listing:
             "type": entry.type,
             "size": 0 if entry.is_directory or (entry.is_link and entry.type == "other") else info.size,
             "islink": entry.is_link,
-            "mode": info.mode,
+            "mode": TYPE_BITS.get(info.type, stat.S_IFREG) | info.mode,
             "owner": info.owner,
             "created": info.created_ns / 1e9,
             "mtime": info.modified_ns / 1e9,

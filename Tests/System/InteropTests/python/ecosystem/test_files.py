@@ -5,6 +5,7 @@ import errno
 import io
 import pathlib
 import pickle
+import stat
 import zipfile
 
 import blocktree
@@ -105,3 +106,7 @@ def test_a_token_tells_contents_with_one_id_and_version_apart(domain, path):
             domain.write(path, b"", if_unchanged=stale)
     with pytest.raises(ValueError):
         domain.write(path, b"", if_unchanged="")
+
+
+def test_modes_of_fsspec_have_the_type(bt, folder, path):
+    assert [stat.S_IFMT(bt.info(name)["mode"]) for name in (folder, path)] == [stat.S_IFDIR, stat.S_IFREG]
