@@ -249,7 +249,13 @@ struct MessageServe: ClientCommand {
             CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)")
           }
         ) { message in
-          try await MessageCommandRunner.run(command, message)
+          do {
+            return try await MessageCommandRunner.run(command, message)
+          } catch let refusal as MessageRefusal where !message.isCall {
+            CommandOutput.printError(
+              Terminal.escaped("btrpc: a message from \(message.sender) failed: \(refusal.reason)"))
+            throw refusal
+          }
         }
       }
     } against: {
