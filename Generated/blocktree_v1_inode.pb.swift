@@ -828,11 +828,48 @@ public nonisolated struct Blocktree_V1_LinksPart: @unchecked Sendable {
     set {_uniqueStorage()._lineage = newValue}
   }
 
+  /// Set if another cluster stores the inode's directory. Earlier releases ignore and drop it.
+  public var entryCopy: Blocktree_V1_EntryCopy {
+    get {_storage._entryCopy ?? Blocktree_V1_EntryCopy()}
+    set {_uniqueStorage()._entryCopy = newValue}
+  }
+  /// Returns true if `entryCopy` has been explicitly set.
+  public var hasEntryCopy: Bool {_storage._entryCopy != nil}
+  /// Clears the value of `entryCopy`. Subsequent reads from it will return its default value.
+  public mutating func clearEntryCopy() {_uniqueStorage()._entryCopy = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A copy of an inode's directory entry, which repairs the entry after only one of two clusters was restored. Readers of
+/// a running domain do not need it. docs/sealed-format.md has the encodings.
+public nonisolated struct Blocktree_V1_EntryCopy: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The epoch of the copied key. The copy is void unless this is `ContentPart.key_epoch`.
+  public var keyEpoch: UInt32 = 0
+
+  /// The name, sealed with the inode's key. 283 bytes.
+  public var sealedName: Data = Data()
+
+  /// The inode's key, sealed with a random wrapping key. 60 bytes.
+  public var sealedKey: Data = Data()
+
+  /// The wrapping key, sealed to each principal who could read the entry. At most 65 values of 122 bytes.
+  public var readers: [Data] = []
+
+  /// The number of directories whose keys opened the entry: its own, and those up to the root or a cut-off one.
+  public var openDepth: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// Marks an inode that has no confirmed name.
@@ -1789,7 +1826,7 @@ nonisolated extension Blocktree_V1_Readcap: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".LinksPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}count\0\u{1}parents\0\u{1}pending\0\u{3}acting_for\0\u{1}frozen\0\u{4}\u{7}last_shared_ns\0\u{1}lineage\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}count\0\u{1}parents\0\u{1}pending\0\u{3}acting_for\0\u{1}frozen\0\u{4}\u{7}last_shared_ns\0\u{1}lineage\0\u{3}entry_copy\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -1801,6 +1838,7 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
     var _frozen: Bool = false
     var _lastSharedNs: Int64 = 0
     var _lineage: Int64 = 0
+    var _entryCopy: Blocktree_V1_EntryCopy? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1820,6 +1858,7 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
       _frozen = source._frozen
       _lastSharedNs = source._lastSharedNs
       _lineage = source._lineage
+      _entryCopy = source._entryCopy
     }
   }
 
@@ -1847,6 +1886,7 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
         case 7: try { try decoder.decodeSingularBoolField(value: &_storage._frozen) }()
         case 14: try { try decoder.decodeSingularSFixed64Field(value: &_storage._lastSharedNs) }()
         case 15: try { try decoder.decodeSingularSFixed64Field(value: &_storage._lineage) }()
+        case 16: try { try decoder.decodeSingularMessageField(value: &_storage._entryCopy) }()
         default: break
         }
       }
@@ -1886,6 +1926,9 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
       if _storage._lineage != 0 {
         try visitor.visitSingularSFixed64Field(value: _storage._lineage, fieldNumber: 15)
       }
+      try { if let v = _storage._entryCopy {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1904,10 +1947,61 @@ nonisolated extension Blocktree_V1_LinksPart: SwiftProtobuf.Message, SwiftProtob
         if _storage._frozen != rhs_storage._frozen {return false}
         if _storage._lastSharedNs != rhs_storage._lastSharedNs {return false}
         if _storage._lineage != rhs_storage._lineage {return false}
+        if _storage._entryCopy != rhs_storage._entryCopy {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_EntryCopy: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".EntryCopy"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}key_epoch\0\u{3}sealed_name\0\u{3}sealed_key\0\u{1}readers\0\u{3}open_depth\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.keyEpoch) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.sealedName) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.sealedKey) }()
+      case 4: try { try decoder.decodeRepeatedBytesField(value: &self.readers) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.openDepth) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.keyEpoch != 0 {
+      try visitor.visitSingularUInt32Field(value: self.keyEpoch, fieldNumber: 1)
+    }
+    if !self.sealedName.isEmpty {
+      try visitor.visitSingularBytesField(value: self.sealedName, fieldNumber: 2)
+    }
+    if !self.sealedKey.isEmpty {
+      try visitor.visitSingularBytesField(value: self.sealedKey, fieldNumber: 3)
+    }
+    if !self.readers.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.readers, fieldNumber: 4)
+    }
+    if self.openDepth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.openDepth, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_EntryCopy, rhs: Blocktree_V1_EntryCopy) -> Bool {
+    if lhs.keyEpoch != rhs.keyEpoch {return false}
+    if lhs.sealedName != rhs.sealedName {return false}
+    if lhs.sealedKey != rhs.sealedKey {return false}
+    if lhs.readers != rhs.readers {return false}
+    if lhs.openDepth != rhs.openDepth {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

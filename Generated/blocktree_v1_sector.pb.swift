@@ -461,6 +461,10 @@ public nonisolated struct Blocktree_V1_AllocateGenerationRequest: Sendable {
   /// 16 random bytes. The process must store them on its disk first, so that it can retry after a crash.
   public var claim: Data = Data()
 
+  /// The generation that the caller already stores, if a restore made the root's cluster forget it; otherwise 0.
+  /// GENERATION_UNKNOWN if it belongs to another directory. Earlier releases ignore it.
+  public var formerGeneration: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1240,6 +1244,9 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   /// and the limits of owners. All other callers get PERMISSION_DENIED.
   public var withLimits: Bool = false
 
+  /// Whether to return `top_level`. Callers other than filesystem services of the whole cluster get PERMISSION_DENIED.
+  public var withTopLevel: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1351,6 +1358,18 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   public var incarnation: UInt64 {
     get {_storage._incarnation}
     set {_uniqueStorage()._incarnation = newValue}
+  }
+
+  /// The term of the last log entry that the member has applied. Each restore changes it. 0 from earlier releases.
+  public var appliedTerm: UInt64 {
+    get {_storage._appliedTerm}
+    set {_uniqueStorage()._appliedTerm = newValue}
+  }
+
+  /// With `with_top_level`: the numbers of all inodes without a directory in this cluster. Empty from earlier releases.
+  public var topLevel: [UInt64] {
+    get {_storage._topLevel}
+    set {_uniqueStorage()._topLevel = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1989,7 +2008,7 @@ nonisolated extension Blocktree_V1_FindOperationResponse: SwiftProtobuf.Message,
 
 nonisolated extension Blocktree_V1_AllocateGenerationRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AllocateGenerationRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}claim\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}claim\0\u{3}former_generation\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1998,6 +2017,7 @@ nonisolated extension Blocktree_V1_AllocateGenerationRequest: SwiftProtobuf.Mess
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.claim) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.formerGeneration) }()
       default: break
       }
     }
@@ -2007,11 +2027,15 @@ nonisolated extension Blocktree_V1_AllocateGenerationRequest: SwiftProtobuf.Mess
     if !self.claim.isEmpty {
       try visitor.visitSingularBytesField(value: self.claim, fieldNumber: 1)
     }
+    if self.formerGeneration != 0 {
+      try visitor.visitSingularUInt64Field(value: self.formerGeneration, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_AllocateGenerationRequest, rhs: Blocktree_V1_AllocateGenerationRequest) -> Bool {
     if lhs.claim != rhs.claim {return false}
+    if lhs.formerGeneration != rhs.formerGeneration {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3264,7 +3288,7 @@ nonisolated extension Blocktree_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3273,6 +3297,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBoolField(value: &self.withLimits) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.withTopLevel) }()
       default: break
       }
     }
@@ -3282,11 +3307,15 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
     if self.withLimits != false {
       try visitor.visitSingularBoolField(value: self.withLimits, fieldNumber: 1)
     }
+    if self.withTopLevel != false {
+      try visitor.visitSingularBoolField(value: self.withTopLevel, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_SectorServiceStatusRequest, rhs: Blocktree_V1_SectorServiceStatusRequest) -> Bool {
     if lhs.withLimits != rhs.withLimits {return false}
+    if lhs.withTopLevel != rhs.withTopLevel {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3294,7 +3323,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3313,6 +3342,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _listsLimits: Bool = false
     var _allowsSharing: Bool = false
     var _incarnation: UInt64 = 0
+    var _appliedTerm: UInt64 = 0
+    var _topLevel: [UInt64] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3339,6 +3370,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _listsLimits = source._listsLimits
       _allowsSharing = source._allowsSharing
       _incarnation = source._incarnation
+      _appliedTerm = source._appliedTerm
+      _topLevel = source._topLevel
     }
   }
 
@@ -3373,6 +3406,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._listsLimits) }()
         case 15: try { try decoder.decodeSingularBoolField(value: &_storage._allowsSharing) }()
         case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._incarnation) }()
+        case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
+        case 18: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._topLevel) }()
         default: break
         }
       }
@@ -3433,6 +3468,12 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if _storage._incarnation != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._incarnation, fieldNumber: 16)
       }
+      if _storage._appliedTerm != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._appliedTerm, fieldNumber: 17)
+      }
+      if !_storage._topLevel.isEmpty {
+        try visitor.visitPackedUInt64Field(value: _storage._topLevel, fieldNumber: 18)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3458,6 +3499,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._listsLimits != rhs_storage._listsLimits {return false}
         if _storage._allowsSharing != rhs_storage._allowsSharing {return false}
         if _storage._incarnation != rhs_storage._incarnation {return false}
+        if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
+        if _storage._topLevel != rhs_storage._topLevel {return false}
         return true
       }
       if !storagesAreEqual {return false}
