@@ -137,10 +137,7 @@ package struct FileTable: Sendable {
       let reason: HTML = entry.isDamaged ? "damaged" : entry.isWithheld ? "no permission" : "cannot be read now"
       return HTML("td", ["colspan": self.linkAddress == nil ? "3" : "2", "class": "hint"], reason)
     }
-    var readers: String = "see Details"
-    if let access = self.access, let report = access.entry(entry.name, info) {
-      readers = self.links.readersText(ofEntry: report, in: access)
-    }
+    let readers: String = self.access?.entry(entry.name, info).map(self.links.readersText(ofEntry:)) ?? "see Details"
     return .all(
       HTML("td", ["class": "number"], entry.type == .directory ? .none : .text(Format.size(info.size) + "B")),
       HTML("td", ["class": "time"], .time(info.modified)),

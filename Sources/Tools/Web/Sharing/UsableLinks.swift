@@ -32,17 +32,11 @@ package struct UsableLinks: Sendable {
     return report.readersText + (links.isEmpty ? "" : ", holders of a link")
   }
 
-  /// The readers of an entry. Links from above stop at a share with other people than its directory.
-  func readersText(ofEntry entry: AccessReport, in directory: AccessReport) -> String {
+  /// The readers of an entry. Links from above stop at a shared folder.
+  func readersText(ofEntry entry: AccessReport) -> String {
     guard let share = entry.info.share, !share.isAutomatic, let links = self.covering(entry.path),
       !links.contains(where: { $0.path == entry.path })
     else { return self.readersText(entry) }
-    var stopsLinks: Bool = !directory.isShared
-    if let outer = directory.sharedFolder, !outer.isAutomatic {
-      let inside: [String] = [share.manager] + share.members.map(\.person)
-      let around: [String] = [outer.manager] + outer.writers + outer.readers
-      stopsLinks = Set(inside) != Set(around)
-    }
-    return stopsLinks ? entry.readersText : self.readersText(entry)
+    return entry.readersText
   }
 }
