@@ -2,8 +2,8 @@
 
 /// Fetches a range of a file in parts, several at a time, and returns them in order. Releasing the pipeline cancels its
 /// fetches.
-struct RangePipeline<Part: Sendable>: Sendable {
-  typealias Fetch = @Sendable () async throws -> Part
+package struct RangePipeline<Part: Sendable>: Sendable {
+  package typealias Fetch = @Sendable () async throws -> Part
 
   /// An iterator has no scope for child tasks, so this object owns the task.
   private final class RunningFetch: Sendable {
@@ -28,7 +28,7 @@ struct RangePipeline<Part: Sendable>: Sendable {
   private var lastWaitEnd: ContinuousClock.Instant?
   private var depth: PipelineDepth
 
-  init(_ range: Range<UInt64>, depths: ClosedRange<Int>) {
+  package init(_ range: Range<UInt64>, depths: ClosedRange<Int>) {
     self.unrequested = range
     self.depth = PipelineDepth(depths)
   }
@@ -36,7 +36,7 @@ struct RangePipeline<Part: Sendable>: Sendable {
   /// Returns the next part; nil at the end. After an error, the next call fetches the same part again.
   ///
   /// - Parameter prepare: returns the work that fetches a part. Called in the order of the parts.
-  mutating func next(_ prepare: (Range<UInt64>) async throws -> Fetch) async throws -> Part? {
+  package mutating func next(_ prepare: (Range<UInt64>) async throws -> Fetch) async throws -> Part? {
     while self.running.count < self.depth.count, !self.unrequested.isEmpty {
       let (start, end): (UInt64, UInt64) = (self.unrequested.lowerBound, self.unrequested.upperBound)
       let range: Range<UInt64> = start..<start + min(end - start, Self.partByteCount - start % Self.partByteCount)

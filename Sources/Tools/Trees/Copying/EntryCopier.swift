@@ -17,6 +17,7 @@ struct EntryCopier: Sendable {
 
   /// Smaller files are copied in one piece, so that the client can resend them.
   private static let singleRequestByteCountMax: UInt64 = 1 << 20
+  private static let readDepths: ClosedRange<Int> = 1...8
 
   /// Fails if the destination exists.
   func copyFile(_ source: RemotePath, _ info: FileInfo, to destination: RemotePath) async throws -> FileInfo {
@@ -160,16 +161,24 @@ struct EntryCopier: Sendable {
           continue
         }
       }
-      while offset < end {
-        let count = Int(min(end - offset, Self.singleRequestByteCountMax))
-        let part = try await withErrorPath(source.text) {
-          try await self.client.readBytes(source.text, at: offset, count: count)
-        }
-        guard part.info.isSameVersion(as: info), !part.bytes.isEmpty else { throw self.changedError(source) }
-        try await writer.write(part.bytes)
-        self.countBytes(UInt64(part.bytes.count))
-        offset += UInt64(part.bytes.count)
+      var parts: RangePipeline<[UInt8]> = RangePipeline(offset..<max(offset, end), depths: Self.readDepths)
+      while let bytes = try await parts.next({ self.reader(of: $0, in: source, info) }) {
+        try await writer.write(bytes)
+        self.countBytes(UInt64(bytes.count))
+        offset += UInt64(bytes.count)
       }
+    }
+  }
+
+  private func reader(of range: Range<UInt64>, in source: RemotePath, _ info: FileInfo) -> RangePipeline<[UInt8]>.Fetch
+  {
+    return {
+      let part: FileBytes = try await withErrorPath(source.text) {
+        try await self.client.readBytes(source.text, at: range.lowerBound, count: range.count)
+      }
+      guard part.info.isSameVersion(as: info) else { throw self.changedError(source) }
+      guard part.bytes.count == range.count else { throw self.changedError(source) }
+      return part.bytes
     }
   }
 
