@@ -5,7 +5,8 @@ import DaemonClusters
 import EmbeddedClusters
 import Synchronization
 import Testing
-import Trees
+
+@testable import Trees
 
 @Suite("Copying within the domain", .timeLimit(.minutes(5)))
 struct TreeCopyTests {
@@ -39,6 +40,25 @@ struct TreeCopyTests {
         #expect(try await client.readBytes("/new").bytes == [1])
         #expect(try await self.copy(client, ("/other", "/link"), isRecursive: false) == [])
         #expect(try await client.readBytes("/d/f").bytes == [2])
+      }
+    }
+  }
+
+  @Test("A copy survives a new mode of its original, unless the mode closes it")
+  func changedMode() async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { client in
+        let bytes: [UInt8] = (0..<2_200_000).map { (index: Int) -> UInt8 in UInt8(index % 251) }
+        let info: FileInfo = try await client.write(bytes, to: "/f", mode: 0o644)
+        let copier: EntryCopier = EntryCopier(client: client, isMove: false)
+        try await client.setAttributes("/f", AttributeChanges(mode: 0o755))
+        _ = try await copier.copyFile(RemotePath(text: "/f"), info, to: RemotePath(text: "/a"))
+        let isEqual: Bool = try await client.readAll("/a").bytes == bytes
+        #expect(isEqual)
+        try await client.setAttributes("/f", AttributeChanges(mode: 0o600))
+        await #expect(throws: CommandFailure.self) {
+          try await copier.copyFile(RemotePath(text: "/f"), info, to: RemotePath(text: "/b"))
+        }
       }
     }
   }

@@ -159,7 +159,7 @@ struct FileReadStream {
 
 extension FileInfo {
   /// Whether both describe one content of one file. Attributes and new keys raise the version, but keep the token.
-  fileprivate func hasSameBytes(as other: FileInfo) -> Bool {
+  package func hasSameBytes(as other: FileInfo) -> Bool {
     guard let token = self.contentToken, let otherToken = other.contentToken else {
       return self.isSameVersion(as: other)
     }

@@ -95,6 +95,15 @@ struct EntryCopier: Sendable {
         : "\(path): the file changed while it was being read; copy it again")
   }
 
+  /// A copy survives new attributes, unless they close the original. A move would lose them.
+  private func requireUnchanged(_ present: FileInfo, at path: RemotePath, since info: FileInfo) throws {
+    if present.isSameVersion(as: info) { return }
+    guard !self.isMove, present.hasSameBytes(as: info), info.mode.rawValue & ~present.mode.rawValue & 0o7077 == 0,
+      present.effectiveAccessList == info.access, present.group.utf8.elementsEqual(info.group.utf8),
+      present.owner.utf8.elementsEqual(info.owner.utf8)
+    else { throw self.changedError(path) }
+  }
+
   private func makeFile(_ source: RemotePath, _ info: FileInfo, to destination: RemotePath) async throws -> FileInfo {
     let (client, path, mode) = (self.client, destination.text, WriteMode.create)
     let copy: FileInfo
@@ -106,7 +115,7 @@ struct EntryCopier: Sendable {
       let file = try await withErrorPath(source.text) {
         try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
       }
-      guard file.info.isSameVersion(as: info) else { throw self.changedError(source) }
+      try self.requireUnchanged(file.info, at: source, since: info)
       copy = try await client.write(file.bytes, to: path, mode, mode: info.initialCopyMode, modified: info.modified)
       self.countBytes(info.size)
     } else {
@@ -153,7 +162,7 @@ struct EntryCopier: Sendable {
         let extent = try await withErrorPath(source.text) {
           try await self.client.dataOrHole(in: source.text, at: offset)
         }
-        guard extent.info.isSameVersion(as: info) else { throw self.changedError(source) }
+        try self.requireUnchanged(extent.info, at: source, since: info)
         end = extent.end
         if extent.isHole {
           try await writer.writeHole(byteCount: end - offset)
@@ -176,7 +185,7 @@ struct EntryCopier: Sendable {
       let part: FileBytes = try await withErrorPath(source.text) {
         try await self.client.readBytes(source.text, at: range.lowerBound, count: range.count)
       }
-      guard part.info.isSameVersion(as: info) else { throw self.changedError(source) }
+      try self.requireUnchanged(part.info, at: source, since: info)
       guard part.bytes.count == range.count else { throw self.changedError(source) }
       return part.bytes
     }
