@@ -48,6 +48,23 @@ struct DistanceTests {
     #expect(try await probe.nearest(of: [profile.startingPoints[1]], insteadOf: profile.startingPoints[0]) == nil)
   }
 
+  @Test("A known member is used at another member's address", arguments: [true, false])
+  func otherMember(_ isKnown: Bool) async throws {
+    let closed: SilentPort = try SilentPort(accepts: false)
+    try await MockCluster.run { cluster in
+      try await cluster.withClient(configuration: self.configuration) { client in
+        let all: [Profile.StartingPoint] = client.profile.startingPoints
+        let known: [Profile.StartingPoint] = [
+          Profile.StartingPoint(path: all[isKnown ? 0 : 2].path, address: closed.address),
+          Profile.StartingPoint(path: all[1].path, address: all[0].address),
+        ]
+        let caller: ClusterCaller = ClusterCaller(.root, known, client.core.shared)
+        let reached: TreePath? = try? await caller.call(timeout: nil) { connection, _ in connection.peer.path }
+        #expect(reached == (isKnown ? all[0].path : nil))
+      }
+    }
+  }
+
   @Test("The cause of a failed dial survives the pool and the broker")
   func causes() throws {
     let address = try NetworkAddress(parsing: "127.0.0.1:1")

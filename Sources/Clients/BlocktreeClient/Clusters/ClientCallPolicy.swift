@@ -73,6 +73,12 @@ struct ClientCallPolicy: CallPolicy {
   private mutating func noteDialFailure(_ error: any Error, of attempt: CallProgress.Attempt) {
     self.unconnectedSince = self.unconnectedSince ?? attempt.awakeStart
     guard let error = error as? ConnectionError else { return }
+    // Homes use the same private addresses. Accept only a known member: an unknown process may have been removed.
+    if let place = attempt.endpoint {
+      for path in self.cluster.endpoints.compactMap(\.path) where error.wasAnswered(by: path, insteadOf: place.path) {
+        self.cluster.learn(KnownProcess(path: path, addresses: [place.address]))
+      }
+    }
     // A program that starts without a network learns of that at once.
     if error.isTimeout || error.isNetworkDown && self.cluster.hasConnected { self.suspectsNetwork = true }
   }

@@ -3,6 +3,7 @@
 private import Glibc
 internal import Links
 internal import Transport
+internal import Trust
 
 extension ConnectionError {
   /// Whether a machine has accepted the connection, but its program has not answered.
@@ -20,6 +21,11 @@ extension ConnectionError {
   var isNetworkDown: Bool {
     [ENETUNREACH, ENETDOWN, EHOSTUNREACH, EADDRNOTAVAIL].contains { self.mentions($0) }
       || self.mentions(" is not known")
+  }
+
+  /// Whether this process has answered instead of the expected one.
+  func wasAnswered(by process: TreePath, insteadOf expected: TreePath?) -> Bool {
+    self.mentions("\(ConnectionError.unexpectedPeer(expected: expected, found: process))")
   }
 
   private func mentions(_ systemError: Int32) -> Bool { self.mentions(String(cString: strerror(systemError))) }
