@@ -65,6 +65,16 @@ struct DistanceTests {
     }
   }
 
+  @Test("Private addresses are told from public ones")
+  func privateAddresses() throws {
+    for host in ["192.168.1.2", "172.31.0.1", "100.64.0.1", "127.0.0.1", "[::1]", "[fd00::1]", "nas", "nas.local"] {
+      #expect(try NetworkAddress(parsing: "\(host):1").isPrivate, "\(host)")
+    }
+    for host in ["203.0.113.1", "[2001:db8::1]", "ann.example.org", "10.example.org"] {
+      #expect(try !NetworkAddress(parsing: "\(host):1").isPrivate, "\(host)")
+    }
+  }
+
   @Test("The cause of a failed dial survives the pool and the broker")
   func causes() throws {
     let address = try NetworkAddress(parsing: "127.0.0.1:1")

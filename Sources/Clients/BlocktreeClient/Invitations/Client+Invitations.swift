@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import Support
 internal import SwiftProtobuf
 private import Synchronization
+internal import Transport
 package import Trust
 
 /// The purpose of an invitation, and how long it is valid.
@@ -20,6 +21,8 @@ package struct InvitationTerms: Sendable {
   package var replaces: Bool
   /// Set if a device is invited.
   package var device: DeviceClaim?
+  /// False if the user has named the address for the code, which belongs to the usual process.
+  package var choosesMeetingPoint: Bool = true
 
   package init(
     _ kind: CredentialKind, at path: String, lifetime: Duration, credentialLifetime: Duration? = nil,
@@ -58,6 +61,7 @@ extension Client {
   ) async throws -> JoinPackage {
     // Check this now, before the other side waits at another machine.
     let path = try await self.issuablePath(for: terms)
+    if terms.choosesMeetingPoint { await self.preferPublicMember() }
     let invitation = HostedInvitation(self, terms, path, opened)
     return try await race {
       try await invitation.run(within: terms.lifetime + Self.confirmationGracePeriod)
@@ -67,6 +71,19 @@ extension Client {
       if invitation.hasCredentialRequest { try await Task.sleep(for: Self.confirmationGracePeriod) }
       throw invitation.wasCredentialIssued ? InvitationError.unconfirmed(path) : InvitationError.expired
     }
+  }
+
+  /// Sends the next calls to a member with a public address, if one can be dialled and the user has chosen none.
+  /// A machine without a credential cannot use a relay.
+  private func preferPublicMember() async {
+    guard !self.profile.hasExplicitAddresses else { return }
+    let cluster: ClusterCaller = self.core.defaultCluster
+    let paths: [TreePath?] = cluster.endpoints.filter { !$0.address.isPrivate }.map(\.path)
+    let places: [Profile.StartingPoint] = cluster.endpoints.filter { paths.contains($0.path) }
+    let reached: (endpoint: Profile.StartingPoint, connection: NodeConnection)? = try? await withTimeout(.seconds(3)) {
+      try await DialRace.connect(toAnyOf: places, in: cluster.shared.pool)
+    }
+    if let reached, reached.connection.kind == .dialled { cluster.processes.prefer(reached.endpoint) }
   }
 
   /// Returns the path if a credential can be issued for it.

@@ -52,6 +52,7 @@ struct InviteOptions: ParsableArguments {
       kind, at: path.text, lifetime: .seconds(self.minutes * 60), credentialLifetime: self.terms.lifetime,
       replaces: self.terms.replace)
     terms.device = device
+    terms.choosesMeetingPoint = self.via == nil
     try self.terms.requireOwnKeyUnchanged(at: path, client)
     let (minutes, via) = (self.minutes, self.via)
     let package = try await self.terms.withIssueErrorContext(at: path, isPerson: kind == .user && device == nil) {
