@@ -263,6 +263,12 @@ struct DiagnosisTests {
     self.expect(named, [(.critical, "no process is found by DNS: no process is known")])
   }
 
+  @Test("The diagnosis does not suggest removing a process whose relay may be down")
+  func relayDown() {
+    let diagnosis: Diagnosis = Self.diagnosis([Self.silent(1, .refused), Self.silent(3, .otherProcess("/node2"))])
+    #expect(diagnosis.findings.map(\.command) == ["btnode run --dir DIR", nil])
+  }
+
   @Test("The causes of failed connections are recognized")
   func faults() throws {
     let address = try NetworkAddress(parsing: "10.0.0.1:7777")

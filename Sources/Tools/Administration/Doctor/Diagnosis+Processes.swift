@@ -106,6 +106,12 @@ extension Diagnosis {
         "have this request certified with an authority's profile",
         "btrpc profile request \(ShellWord.quoted(facts.profileDirectory))")
     case .otherProcess(let other):
+      // Homes use the same private addresses, so this process may be running behind a relay that is down.
+      if facts.processes.contains(where: { $0.examination == nil && !names.contains($0.name) }) {
+        return finding(
+          "\(other) is at \(address)",
+          "start the other processes first: \(it) may run in another home, and need a relay")
+      }
       return finding(
         "\(other) is at \(address)", "start \(it) on its machine, or remove it if it is lost for good",
         "btrpc process remove \(ShellWord.quoted(names.first ?? ""))")

@@ -88,7 +88,8 @@ package struct StaleAddress: Sendable {
         self.mayBeForwarded ? .info : .warning, [self.process],
         "\(self.process) publishes \(self.address), but this machine does not have that address, "
           + "and the process does not answer there",
-        "unless a router forwards it, set \"advertise\": [\"auto\"] in its node.json, and restart it")
+        "unless a router forwards it, set \"advertise\": [\"auto\"] in its node.json, and restart it; "
+          + "otherwise add this machine's own address there, for callers in this home")
     }
   }
 }
