@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Support
@@ -44,11 +45,23 @@ struct ProcessRemove: ClientCommand {
     let rewriteBytes: UInt64?
   }
 
+  /// Members that do not answer must not prevent a removal. The cluster itself checks that enough of them run.
+  private func requireDispensableAsRelay(_ client: Client) async throws {
+    guard self.path.names.count == 1 else { return }
+    let dependency: RelayDependency = RelayDependency(on: self.path.pathInDomain)
+    let isNeeded: Bool? = try? await withTimeout(.seconds(10)) { try await dependency.exists(client) }
+    guard isNeeded == true else { return }
+    throw CommandFailure(
+      "\(self.path): the other members reach each other only through this process; "
+        + "first add a member that they can dial, or forward a port to one of them and restart it")
+  }
+
   func run(_ client: Client) async throws {
     let path: String = self.path.pathInDomain
     let directory: String = self.path.parent?.text ?? "/"
     let removed: Removed = try await withErrorPath(self.path.text) {
       try await CredentialRemoval(client: client, kind: .process).requireKind(of: self.path)
+      try await self.requireDispensableAsRelay(client)
       // The directory's cluster may be lost. That must not delay the removal for long.
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
