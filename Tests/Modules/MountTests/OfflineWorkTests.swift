@@ -45,6 +45,14 @@ struct OfflineWorkTests {
     #expect(!isSame(work))
   }
 
+  @Test("A file with the same content token is not copied again")
+  func token() {
+    var renamed: FileInfo = self.info(version: 4)
+    renamed.contentToken = "a"
+    #expect(OfflineWork().sameContentVersion(3, token: "a", renamed, former: nil, in: self.directory) == 3)
+    #expect(OfflineWork().sameContentVersion(3, token: "b", renamed, former: nil, in: self.directory) == nil)
+  }
+
   @Test("A file is never copied twice at the same time, and changed files come first")
   func order() throws {
     var work = OfflineWork()

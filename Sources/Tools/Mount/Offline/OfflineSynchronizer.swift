@@ -333,7 +333,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
         }
         let same = version.flatMap { version in
           self.state.withLock { state in
-            state.work.sameContentVersion(version, info, former: former?.entries[name], in: listed.info.id)
+            state.work.sameContentVersion(
+              version, token: copied?.contentToken, info, former: former?.entries[name], in: listed.info.id)
           }
         }
         if let same {

@@ -117,12 +117,13 @@ struct OfflineWork: Sendable {
   ///
   /// - Parameters:
   ///   - version: the version in the copy.
+  ///   - token: the content token of that version; nil from an earlier release.
   ///   - former: the file as it was listed before; nil if it was not.
   /// - Returns: the value for ``OfflineDirectory/Entry/sameContentVersion``; nil if the content must be copied.
   func sameContentVersion(
-    _ version: UInt64, _ info: FileInfo, former: OfflineDirectory.Entry?, in directory: FileID
+    _ version: UInt64, token: String? = nil, _ info: FileInfo, former: OfflineDirectory.Entry?, in directory: FileID
   ) -> UInt64? {
-    if version == info.version { return version }
+    if version == info.version || token != nil && token == info.contentToken { return version }
     guard let former, former.id == info.id, let formerInfo = former.info,
       version == formerInfo.version || version == former.sameContentVersion
     else { return nil }
