@@ -144,6 +144,18 @@ struct ReadAheadTests {
     }
   }
 
+  @Test("A slow reader fetches each byte once")
+  func slowReader() async throws {
+    let source: Source = Source(byteCount: 5_000_000)
+    try await self.run(source) { reader in
+      for offset in stride(from: UInt64(0), to: 5_000_000, by: 100_000) {
+        _ = try await reader.read(at: offset, count: 100_000)
+        for _ in 0..<5 { await reader.dropIdlePieces() }
+      }
+    }
+    #expect(source.askedByteCount == 5_000_000)
+  }
+
   @Test("Random reads request only the wanted data")
   func jumps() async throws {
     let source = Source(byteCount: 4_000_000)

@@ -29,6 +29,9 @@ actor ReadAhead {
 
   typealias Read = @Sendable (_ offset: UInt64, _ count: Int, _ version: UInt64?) async throws -> FileBytes
 
+  /// For this many calls of `dropIdlePieces()`, the parts ahead of a sequential reader stay. Players read slowly.
+  static let idleCheckCountMax: Int = 30
+
   private let backgroundWork: BackgroundWork
   private let bufferedByteCount: MemoryUsage
   private let clock: any Clock<Duration>
@@ -43,6 +46,8 @@ actor ReadAhead {
   private var lastPieceNumber = 0
   /// The end of the last read, and the number of bytes read sequentially up to there.
   private var lastRead: (end: UInt64, runByteCount: UInt64) = (0, 0)
+  /// Calls of `dropIdlePieces()` since the last sequential read.
+  private var idleCheckCount: Int = ReadAhead.idleCheckCountMax
   private var waiters: [CheckedContinuation<Void, Never>] = []
   private var isClosed = false
   private var depth: PipelineDepth = PipelineDepth(MountLimits.readAheadTransferCounts)
@@ -141,6 +146,7 @@ actor ReadAhead {
     let isOn = requestedOffset == self.lastRead.end && requestedOffset > 0
     self.lastRead = (end, isOn ? self.lastRead.runByteCount + UInt64(requestedCount) : UInt64(requestedCount))
     guard isOn, !self.isClosed, let known = self.knownState() else { return }
+    self.idleCheckCount = 0
     let pieceByteCountMax = UInt64(MountLimits.transferByteCountMax)
     for (number, piece) in self.pieces where piece.range.upperBound <= requestedOffset {
       // Another read may still be waiting for the previous part.
@@ -204,9 +210,11 @@ actor ReadAhead {
     if let piece = self.pieces.removeValue(forKey: number) { self.bufferedByteCount.add(-piece.heldByteCount) }
   }
 
-  /// Drops parts that were not used since the last call.
+  /// Drops parts that were not used since the last call, unless a sequential reader is approaching them.
   func dropIdlePieces() {
+    self.idleCheckCount += 1
     for (number, piece) in self.pieces where piece.content != nil {
+      if self.idleCheckCount < Self.idleCheckCountMax, piece.range.upperBound > self.lastRead.end { continue }
       if piece.wasUsedRecently { self.pieces[number]?.wasUsedRecently = false } else { self.dropPiece(number) }
     }
   }
