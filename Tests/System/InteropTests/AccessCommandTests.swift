@@ -54,6 +54,8 @@ struct AccessCommandTests {
       btrpc user add /ann --device pc --create-profile pc; btrpc ln -s /ann /anna
       for name in /ann@pc /anna; do run quota set --owner $name 1M || true; has 'name the person'; done
       btrpc quota set --owner /ann 1M
+      for name in /anne /ann@pc; do run chown $name /closed; has 'is not a person'; done
+      run chown /ann /closed; lacks .
       """#)
     try await process.stop()
   }

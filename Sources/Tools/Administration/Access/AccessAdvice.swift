@@ -71,6 +71,12 @@ package struct AccessAdvice: Sendable {
     }
   }
 
+  /// A warning about all changed files, if their new owner cannot use them.
+  package func afterOwnerChange(to name: String) async -> String? {
+    guard await self.problem(withName: name, isGroup: false) != nil else { return nil }
+    return "the new owner \(name) is not a person or program of the domain; see 'btrpc user list'"
+  }
+
   package func afterModeChange(_ path: String) async -> [String] {
     await self.checking(path) { report in
       if report.isShared, report.holders.contains(where: { $0.has(.otherName) }) {

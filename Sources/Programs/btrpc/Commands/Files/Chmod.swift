@@ -73,6 +73,9 @@ struct Chown: ClientCommand {
     try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
       _ in changes
     }
+    if let owner = self.ownership.owner, let warning = await AccessAdvice(client).afterOwnerChange(to: owner) {
+      CommandOutput.printNote(warning)
+    }
   }
 }
 
