@@ -56,6 +56,7 @@ struct AccessCommandTests {
       btrpc quota set --owner /ann 1M
       for name in /anne /ann@pc; do run chown $name /closed; has 'is not a person'; done
       run chown /ann /closed; lacks .
+      btrpc user remove /ann; btrpc quota set --owner /ann 2M
       """#)
     try await process.stop()
   }

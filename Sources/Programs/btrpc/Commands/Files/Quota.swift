@@ -62,6 +62,9 @@ struct QuotaSet: ClientCommand {
   }
 
   private func requireCredential(_ client: Client) async throws {
+    // The limit of a removed person still applies to colleagues who append to that person's files.
+    let limits: [SpaceLimit]? = try? await self.scope.cluster(client).spaceLimits()
+    if limits?.contains(where: { $0.scope == .owner(self.target.pathInDomain) }) == true { return }
     let info = try await withErrorPath(self.target.text) { try await client.stat(self.target.text) }
     guard info.type == .credential else {
       throw CommandFailure("\(self.target): nothing was changed: this is not a user or program")
