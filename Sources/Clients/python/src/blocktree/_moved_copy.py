@@ -59,6 +59,18 @@ class MovedCopy:
                 # Only the owner of / may give files away.
                 with contextlib.suppress(PermissionError):
                     self._files.SetAttributes(fs.SetAttributesRequest(path=path, owner=info.owner))
+        for entry, info in self._originals:
+            self._require_same_access(entry, info, "try again")
+
+    def _require_same_access(self, entry: Entry, former: fs.FileInfo, advice: str) -> None:
+        """The move would undo a change of a directory's permissions. The removal checks other files."""
+        if not entry.is_directory:
+            return
+        present: fs.FileInfo = self._domain.stat(entry.path, follow=False)
+        fields: tuple[str, ...] = ("mode", "owner", "group", "access", "share", "is_cut_off")
+        if any(getattr(present, field) != getattr(former, field) for field in fields):
+            message: str = f"{entry.path}: its permissions changed during the move; {advice}"
+            raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FILE_CHANGED")
 
     def _leaves_shares(self, original: fs.FileInfo) -> bool:
         return original.HasField("share_permission") and not self._is_in_share
@@ -108,6 +120,7 @@ class MovedCopy:
         # Removing one of several names raises the version by one.
         removed: collections.Counter[tuple[int, int]] = collections.Counter()
         for entry, info in reversed(self._originals):
+            self._require_same_access(entry, info, "repeat that change for the copy")
             request: fs.RemoveRequest = fs.RemoveRequest(
                 path=entry.path, kind=fs.REMOVE_KIND_DIRECTORY, prefers_trash=not permanent, with_versions=permanent
             )

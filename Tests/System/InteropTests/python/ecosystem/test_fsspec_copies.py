@@ -7,6 +7,7 @@ from unittest import mock
 import blocktree
 import pytest
 from blocktree._copied_access import copy_mode, require_no_more_members
+from blocktree._moved_copy import MovedCopy
 from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
 from fsspec import AbstractFileSystem
@@ -55,3 +56,14 @@ def test_a_search_checks_the_folders_of_its_files(
             bt.copy(f"{folder}/{source}", f"{folder}/out/", recursive=bool(maxdepth), maxdepth=maxdepth)
         assert not bt.exists(f"{folder}/out")
         bt.copy(f"{folder}/pay/a", f"{folder}/out/")
+
+
+def test_a_move_undoes_no_change_of_permissions() -> None:
+    domain: mock.Mock = mock.Mock()
+    domain.stub.return_value.ReadExtendedAttributes.return_value.attributes = []
+    domain.stat.return_value = fs.FileInfo(mode=0o755)
+    copy: MovedCopy = MovedCopy(domain, [mock.Mock(path="/pay", is_link=False, is_directory=True)], "/site")
+    domain.stat.return_value = fs.FileInfo(mode=0o700)
+    for step in (copy.store, lambda: copy.remove_originals(permanent=False)):
+        with pytest.raises(blocktree.Error, match="permissions changed"):
+            step()
