@@ -39,7 +39,7 @@ package struct FileTable: Sendable {
   ) {
     (self.directory, self.linkAddress) = (WebPath(names: directory.names, meansDirectory: true), linkAddress)
     (self.actions, self.access, self.links) = (actions, access, links)
-    let readers: String = access.map(links.readersText) ?? ""
+    let readers: String = access.map(links.readersText(_:)) ?? ""
     self.rowOverhead = 600 + 5 * ((linkAddress ?? "") + directory.encoded).utf8.count + readers.utf8.count
   }
 
