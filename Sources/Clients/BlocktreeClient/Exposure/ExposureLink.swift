@@ -110,9 +110,15 @@ final class ExposureLink: Sendable {
   }
 
   private func exposeOnce(whenSilent: @escaping @Sendable () -> Void) async throws {
-    let (client, control) = (self.name.client, try await self.name.connection(to: self.state.withLock { $0.process }))
+    let (client, shared) = (self.name.client, try await self.name.connection(to: self.state.withLock { $0.process }))
     // An earlier release would only close the reverse connection. Other errors concern callers, not hosts.
-    do { try await self.name.check(at: control) } catch is RPCError {}
+    do { try await self.name.check(at: shared) } catch is RPCError {}
+    // The client closes its shared connections after a few late answers, which would end the running calls.
+    let control: NodeConnection = try await client.core.shared.dialer.performHandshake(
+      client.byteStream(to: shared.peer.path, refresh: false), authority: "process", expecting: shared.peer.path,
+      kind: shared.kind)
+    defer { control.close() }
+    async let _ = control.run()
     let connection = try await ExposingConnection(
       client.byteStream(to: control.peer.path, refresh: false), to: control.peer.path, client.core.shared.dialer,
       backend: self.backend)

@@ -39,7 +39,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   private static let shutdownNoticeTimeout = TimeAmount.seconds(1)
   /// For this time after a call that it has passed on, a server leaves the closing to the client. The answer may still
   /// be in transit, a closed socket would drop it, and the client cannot repeat such a call.
-  private static let lingerTime: TimeAmount = .seconds(5)
+  /// An exposing program waits longer: its line may be thin, and its client is a process, which does close.
+  private var lingerTime: TimeAmount { self.hop == .exposing ? .minutes(10) : .seconds(5) }
 
   let limits: TransportLimits
   /// Limits the unread bytes of all streams together; nil for no such limit.
@@ -273,7 +274,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     if let context {
       let now: NIODeadline = context.eventLoop.now
       self.keepalive.updateIdleTime(hasStreams: !self.events.streams.isEmpty, at: now)
-      if hasEndedProxyCall { self.lingerEnd = now + Self.lingerTime }
+      if hasEndedProxyCall { self.lingerEnd = now + self.lingerTime }
     }
     if self.events.hasPingAnswer {
       self.events.hasPingAnswer = false
