@@ -101,8 +101,7 @@ struct FileChanges: Sendable {
     let change: DAVLocks.Change = DAVLocks.Change(to: path, changesName: true)
     return try await self.locks.during(change) {
       try await self.requireNoOtherForm(change)
-      let mode: FileMode = try await self.saves.mode(ofNewDirectory: path)
-      return ChangedFile(path: path, info: try await self.client.makeDirectory(path.text, mode: mode), isNew: true)
+      return ChangedFile(path: path, info: try await self.saves.makeDirectory(path), isNew: true)
     }
   }
 

@@ -4,7 +4,7 @@ internal import BlocktreeClient
 private import Support
 private import Synchronization
 
-/// Files that the programs of one person have recently renamed or removed.
+/// Files that the programs of one person have recently renamed or removed, and the drafts that replace them.
 final class FormerFiles: Sendable {
   /// Directories are compared by their bytes, and names in any Unicode form.
   private struct Location: Hashable, Sendable {
@@ -22,10 +22,19 @@ final class FormerFiles: Sendable {
   }
 
   private static let asideCountMax: Int = 256
+  private static let draftCountMax: Int = 4_096
 
   /// These do not expire, because a client can lose its network in the middle of a save.
   private let asides: Mutex<ApproximateLRUCache<Location, Aside>> = Mutex(.init(bytesMax: FormerFiles.asideCountMax))
   private let files: Mutex<ReplacedFileCandidates<Location>> = Mutex(ReplacedFileCandidates())
+  private let drafts: Mutex<ApproximateLRUCache<FileID, FileMode>> = Mutex(.init(bytesMax: FormerFiles.draftCountMax))
+
+  /// Notes a file or folder that the server has closed until it gets its name. A forgotten draft stays closed.
+  func addDraft(_ info: FileInfo) { self.drafts.withLock { $0.insert(info.mode, for: info.id, byteCount: 1) } }
+
+  func isDraft(_ info: FileInfo) -> Bool { self.drafts.withLock { $0.value(for: info.id) } == info.mode }
+
+  func forgetDraft(_ info: FileInfo) { self.drafts.withLock { $0.remove(info.id) } }
 
   func add(_ info: FileInfo, at path: WebPath) { self.files.withLock { $0.add(info, at: Location(path), now: .now) } }
 

@@ -10,15 +10,26 @@ struct ProgramSaves: Sendable {
   /// Nil for the page: a person who removes a file there is not saving it.
   let formerFiles: FormerFiles?
 
+  private static let newFileMode: FileMode = 0o644
+
   /// - Parameter write: writes the file with the given mode, which permits no more than the inherited rules.
   func write(
     at path: WebPath, over present: FileInfo?, _ write: (FileMode) async throws -> FileInfo
   ) async throws -> FileInfo {
     // The mode counts only if the file is removed meanwhile. Then the new one must not be more open.
-    if let present { return try await write(present.initialCopyMode) }
+    if let present {
+      let info: FileInfo = try await write(present.initialCopyMode)
+      if self.isDraft(present, at: path) { self.formerFiles?.addDraft(info) }
+      return info
+    }
     return try await self.withFormerVersion(of: .file, at: path, nil) { inherited in
       guard let access = inherited == nil ? try await self.access(ofTemporary: path) : inherited else {
-        return try await write(0o644)
+        guard let formerFiles = self.formerFiles, try await OfficeDraft.mayBePrivate(path, self.client) else {
+          return try await write(Self.newFileMode)
+        }
+        let draft: FileInfo = try await write(0o600)
+        formerFiles.addDraft(draft)
+        return draft
       }
       let info: FileInfo = try await write(access.former.initialCopyMode)
       guard let changes = access.changes(completing: info) else { return info }
@@ -30,10 +41,41 @@ struct ProgramSaves: Sendable {
     _ info: FileInfo, from source: WebPath, to path: WebPath, over present: FileInfo?,
     _ move: () async throws -> FileInfo
   ) async throws -> FileInfo {
-    try await self.withFormerVersion(of: info.type, at: path, present) { access in
+    if self.isDraft(info, at: source) {
+      return try await self.moveDraft(info, from: source, to: path, over: present, move)
+    }
+    if let present, present.type == .file, present.size == 0, self.isDraft(present, at: path) {
+      // Windows reserves the name for the former version with an empty file, whose mode the document would inherit.
+      try await self.set(AttributeChanges(mode: Self.newFileMode), at: path)
+    }
+    return try await self.withFormerVersion(of: info.type, at: path, present) { access in
       guard let access else { return try await move() }
       return try await access.apply(to: info, with: { try await self.set($0, at: source) }, before: move)
     }
+  }
+
+  /// Gives a draft the rules of its document, or those of a new file.
+  private func moveDraft(
+    _ info: FileInfo, from source: WebPath, to path: WebPath, over present: FileInfo?,
+    _ move: () async throws -> FileInfo
+  ) async throws -> FileInfo {
+    if OfficeDraft.isName(path.name ?? "") { return try await move() }
+    return try await self.withFormerVersion(of: info.type, at: path, present) { vacated in
+      var access: InheritedAccess? = vacated
+      // The domain would take the draft for a file that was closed on purpose.
+      if let present, present.type == info.type { access = InheritedAccess(from: self.listingOwner(of: present), .all) }
+      if let changes = access?.changes(completing: info) { try await self.set(changes, at: source) }
+      // Even if the answer is lost, a later rename must not open the document.
+      self.formerFiles?.forgetDraft(info)
+      let moved: FileInfo = try await move()
+      guard access == nil, present == nil, info.type == .file else { return moved }
+      return try await self.client.setAttributes(path.text, AttributeChanges(mode: Self.newFileMode))
+    }
+  }
+
+  /// False for a file that has got its name in another way, such as on the page.
+  private func isDraft(_ info: FileInfo, at path: WebPath) -> Bool {
+    self.formerFiles?.isDraft(info) == true && (info.type == .directory || OfficeDraft.isName(path.name ?? ""))
   }
 
   func copy(_ info: FileInfo, to path: WebPath, over present: FileInfo?, _ copy: () async throws -> Void) async throws {
@@ -43,13 +85,17 @@ struct ProgramSaves: Sendable {
     }
   }
 
-  /// Closes the folder in which macOS writes the next version of a private package, which is a folder itself.
-  func mode(ofNewDirectory path: WebPath) async throws -> FileMode {
-    guard let document = path.macOSDocument,
+  /// Closes the folders in which macOS writes the next version of a private package, which is a folder itself.
+  func makeDirectory(_ path: WebPath) async throws -> FileInfo {
+    let enclosing: WebPath? = path.parent?.macOSDocument
+    guard let document = path.macOSDocument ?? (enclosing?.name == path.name ? enclosing : nil),
       let info = try await self.client.statIfExists(self.names.stored(document), followsLink: false),
-      info.type == .directory, info.initialCopyMode.rawValue & 0o005 != 0o005
-    else { return 0o755 }
-    return 0o700
+      info.type == .directory
+    else { return try await self.client.makeDirectory(path.text) }
+    if info.initialCopyMode.rawValue & 0o005 == 0o005 { return try await self.client.makeDirectory(path.text) }
+    let draft: FileInfo = try await self.client.makeDirectory(path.text, mode: 0o700)
+    self.formerFiles?.addDraft(draft)
+    return draft
   }
 
   /// Passes nil for a file that replaces a present one, because the domain handles that.

@@ -72,6 +72,29 @@ SEQUENCES = {
         bob MOVE new 201 | to a
         GET a 200 | has two$
     """,
+    "unshared-office-drafts": """
+        PUT a.doc 201 | body one
+        PUT 20240101 201
+        bob GET 20240101 200
+        $ chmod 600 {dir}/a.doc
+        PUT ~WRD1.tmp 201
+        PUT ~WRD1.tmp 204 | body two
+        bob GET ~WRD1.tmp 403
+        MOVE a.doc 201 | to ~WRL2.tmp
+        MOVE ~WRD1.tmp 201 | to a.doc
+        MOVE a.doc 201 | to b.doc
+        bob GET b.doc 403
+        PUT 5F3A1000 201
+        PUT 5F3A1000 204 | body new
+        bob GET 5F3A1000 403
+        MOVE 5F3A1000 201 | to open.xls
+        bob GET open.xls 200
+        PUT 5F3A2000 201 | body next
+        MOVE 5F3A2000 204 | to open.xls
+        PUT B2.tmp 201
+        MOVE open.xls 204 | to B2.tmp
+        bob GET B2.tmp 200 | has next$
+    """,
     "unshared-mac-saves-a-package": """
         MKCOL a 201
         $ chmod 700 {dir}/a
