@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Trees
 internal import Trust
 
 /// Gives the next version of a file the access rules of the former one, because WebDAV clients set no modes.
@@ -92,6 +93,8 @@ struct ProgramSaves: Sendable {
       let info = try await self.client.statIfExists(self.names.stored(document), followsLink: false),
       info.type == .directory
     else { return try await self.client.makeDirectory(path.text) }
+    // The save cannot succeed, and the people of a surrounding share could read its draft.
+    if info.share?.isAutomatic == false { throw PathFailure(path: document.text, error: ChangeError.endsShare) }
     if info.initialCopyMode.rawValue & 0o005 == 0o005 { return try await self.client.makeDirectory(path.text) }
     let draft: FileInfo = try await self.client.makeDirectory(path.text, mode: 0o700)
     self.formerFiles?.addDraft(draft)

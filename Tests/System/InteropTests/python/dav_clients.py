@@ -106,6 +106,7 @@ SEQUENCES = {
         MOVE a.sb-1/a 201 | to a
         bob GET a/text 403
         $ share add {dir}/a /bob
+        MKCOL a.sb-3 409
         MOVE a 409 | to a.sb-3
     """,
     "unshared-word-saves-on-a-mac": """
