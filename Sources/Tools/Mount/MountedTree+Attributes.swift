@@ -204,7 +204,7 @@ extension MountedTree {
     // Programs that have the file open must be able to continue, even if the new mode forbids it.
     if change.mode != nil { await self.registerOpeningsInDomain(node) }
     var info: FileInfo?
-    if let size = change.size { info = try await self.truncate(node, change.handle, to: size) }
+    if let size = change.size { info = try await self.truncate(node, change.handle, to: size, by: thread) }
     var changes = AttributeChanges()
     if !self.options.storesLocalOwners, change.uid != nil || change.gid != nil {
       // Refuse another owner: only the domain's owner can give files away, and only to principals, not to user ids.
@@ -298,9 +298,11 @@ extension MountedTree {
     return !self.options.ownership.isOwnedByProfile(info) || !self.isOpen(node, inProcessOf: thread)
   }
 
-  private func truncate(_ node: FUSENode, _ handle: FUSEHandle?, to size: UInt64) async throws -> FileInfo {
+  private func truncate(_ node: FUSENode, _ handle: FUSEHandle?, to size: UInt64, by thread: UInt32) async throws
+    -> FileInfo
+  {
     if let handle, let opening = self.state.withLock({ $0.files[handle] }) {
-      if size == 0 { try await self.keepContent(beforeEmptying: opening) }
+      if size == 0 { try await self.keepContent(beforeEmptying: opening, by: thread) }
       let change = OpenFileChange()
       return try await opening.file.use { try await $0.truncate(to: size, as: change) }
     }

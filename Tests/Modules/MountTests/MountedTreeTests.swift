@@ -348,6 +348,12 @@ struct MountedTreeTests {
       mount.tree.status.withLock { $0.limits = [SpaceLimit(.directory("/"), byteCountMax: 1, usedByteCount: 8)] }
       mount.tree.fail("file.write", refusal)
       #expect(await mount.ask(.open(flags: O_WRONLY | O_TRUNC, clearsSetID: false), in: first.node) == .failed(EDQUOT))
+      let vim = try await mount.open(first.node, O_WRONLY)
+      emptying.handle = vim.handle
+      mount.tree.fail("file.write", refusal)
+      #expect(await mount.ask(.setattr(emptying), in: vim.node) == .failed(EDQUOT))
+      try await mount.write(vim, "x", at: 0)
+      #expect(try await close(vim) == .failed(EDQUOT))
       #expect(try mount.tree.content("/f") == Array("new".utf8))
     }
   }

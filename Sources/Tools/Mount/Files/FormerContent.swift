@@ -39,6 +39,12 @@ final class FormerContent: Sendable {
     self.state.withLock { $0 = State(content: content, emptiedAt: content == nil ? nil : ContinuousClock.now) }
   }
 
+  /// Fails all writes until the next save begins. Vim ignores that the file was not emptied, and would write into it.
+  func refuseSave(_ error: BlocktreeError) {
+    _ = self.take()
+    self.state.withLock { $0 = State(refusal: error, emptiedAt: ContinuousClock.now, isRestored: true) }
+  }
+
   deinit { _ = self.take() }
 
   /// Stores new content with the given function, and notes whether there was space for it.
@@ -130,14 +136,24 @@ extension MountedTree {
   }
 
   /// Keeps the content for programs such as `sort -o` and Vim, which empty a file only after opening it.
-  func keepContent(beforeEmptying opening: Opening) async throws {
+  func keepContent(beforeEmptying opening: Opening, by thread: UInt32) async throws {
     let node: FUSENode = opening.file.node
     guard let formerContent = opening.formerContent, formerContent.isBeforeSave,
       let info = self.state.withLock({ $0.files.latestInfo(node) })
     else { return }
     var content: FormerContent.Content?
-    if await !self.scarceLimits(of: node, info).isEmpty {
-      content = try await opening.file.use { file in try await self.formerContent(of: file, file.describe()) }
+    let limits: [SpaceLimit] = await self.scarceLimits(of: node, info)
+    if !limits.isEmpty, CallingProgram(thread: thread).command != .truncate {
+      do {
+        content = try await opening.file.use { file -> FormerContent.Content? in
+          let present: FileInfo = try await file.describe()
+          try await self.requireRoomToRestore(file, present, within: limits)
+          return await self.formerContent(of: file, present)
+        }
+      } catch let error as BlocktreeError {
+        formerContent.refuseSave(error)
+        throw error
+      }
     }
     formerContent.beginSave(keeping: content)
   }

@@ -5,6 +5,8 @@ enum KnownCommand: Sendable {
   /// Removes its source after `close`. The source can be outside of the mount.
   case move
   case remove
+  /// Empties a file without writing it again.
+  case truncate
   /// `sync -f`.
   case syncFilesystem
   /// Overwrites a file even if `ftruncate` has failed, which would leave the former end in place.
@@ -20,6 +22,7 @@ enum KnownCommand: Sendable {
     case "rclone" where mayHave({ $0 == "move" || $0 == "moveto" }): self = .move
     case "zip" where mayHave({ $0.hasPrefix("-") && $0.contains("m") }): self = .move
     case "zstd" where mayHave({ $0 == "--rm" }): self = .move
+    case "truncate": self = .truncate
     case "rm", "unlink": self = .remove
     case "sync" where mayHave({ $0 == "-f" || $0.hasPrefix("--f") }): self = .syncFilesystem
     case "vi", "vim", "gvim", "vimdiff", "view", "ex", "editor", "vim.basic", "vim.tiny": self = .vim
