@@ -8,6 +8,10 @@ internal import Trust
 
 extension MountedTree {
   func openDirectory(_ node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
+    // `mv` lists a directory again to remove it, and would then find names that it has not copied.
+    if self.timedLeases != nil, CallingProgram(thread: thread).command == .move {
+      self.withTimedLeases(of: node) { $0.forgetContents(of: $1) }
+    }
     // List the directory now, so that opening it fails without permission. Most directories fit into one page.
     let names: OpenDirectoryListing
     do { names = try await self.startListing(of: node) } catch let error as BlocktreeError

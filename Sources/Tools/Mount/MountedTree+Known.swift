@@ -38,6 +38,39 @@ extension MountedTree {
     }
   }
 
+  // MARK: Moves to other disks
+
+  /// Call this after a successful request.
+  func updateReadFiles(after request: FUSERequest) {
+    guard self.timedLeases != nil, !self.options.isReadOnly else { return }
+    let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
+    if operation.changesSomething {
+      var names: [EntryName?] = [self.state.withLock { $0.nodes.entryName(of: node) }]
+      if let name = operation.name { names.append(try? self.entryName(name, in: node)) }
+      if case .rename(_, let directory, let name, _) = operation {
+        names.append(try? self.entryName(name, in: directory))
+      }
+      for case let name? in names { self.state.withLock { $0.readFiles.forget(name) } }
+    } else if case .open = operation {
+      self.state.withLock { state in
+        // The time of a deferred file is an estimate.
+        guard let name = state.nodes.entryName(of: node), let info = state.files.latestInfo(node), info.version > 0
+        else { return }
+        state.readFiles.record(ReadFiles.Read(of: info, by: thread), of: name)
+      }
+    }
+  }
+
+  /// Throws ESTALE if the calling program has read other content than the name has now; see ``ReadFiles``.
+  func requireUnchangedSinceRead(_ place: EntryName, by thread: UInt32) async throws {
+    let reads: [ReadFiles.Read] = self.state.withLock { $0.readFiles.reads(of: place) }
+    guard let read = reads.last(where: { Glibc.access("/proc/\(thread)/task/\($0.thread)", F_OK) == 0 }) else { return }
+    let present: FileInfo = try await self.tree.describe(try self.path(of: place))
+    if read.saw(present) { return }
+    self.state.withLock { $0.readFiles.recordRefusal(after: read, of: place) }
+    throw MountErrno(ESTALE, "the file has newer content than the program has read")
+  }
+
   // MARK: Changes
 
   /// - Parameter info: nil if the change has removed the name.

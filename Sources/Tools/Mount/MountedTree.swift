@@ -62,6 +62,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     var recentLookups = RecentLookupAttributes()
     var deferredLookupErrors = DeferredLookupErrors()
     var openRetries: OpenRetries = OpenRetries()
+    var readFiles: ReadFiles = ReadFiles()
     var accessListCache = AccessListInheritanceCache()
     var directories: [FUSEHandle: OpenDirectoryListing] = [:]
     var directoryNodes: [FUSEHandle: FUSENode] = [:]
@@ -241,6 +242,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
         self.recordLookup(entry, by: request.callingThreadID)
       }
       self.dropChangedFromCache(by: request, failure: nil)
+      self.updateReadFiles(after: request)
       return reply
     } catch {
       self.dropChangedFromCache(by: request, failure: MountErrno(error))
@@ -294,7 +296,10 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       return try await self.makeSymbolicLink(
         self.entryName(name, in: node), to: target, self.newFileAttributes(by: request))
     case .link(let existing, let name): return try await self.link(existing, as: self.entryName(name, in: node))
-    case .unlink(let name): return try await self.remove(self.entryName(name, in: node), .file)
+    case .unlink(let name):
+      let place: EntryName = try self.entryName(name, in: node)
+      try await self.requireUnchangedSinceRead(place, by: thread)
+      return try await self.remove(place, .file)
     case .rmdir(let name): return try await self.remove(self.entryName(name, in: node), .directory)
     case .rename(let name, let directory, let newName, let options):
       return try await self.rename(self.entryName(name, in: node), to: self.entryName(newName, in: directory), options)

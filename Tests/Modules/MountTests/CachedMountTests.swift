@@ -142,6 +142,22 @@ struct CachedMountTests {
     }
   }
 
+  @Test("A program cannot remove newer content than it has read")
+  func movedOut() async throws {
+    try await Mounted.run(cacheTime: Self.long) { mount in
+      let (path, thread) = (try TreePath(parsing: "/f"), UInt32(getpid()))
+      _ = try await mount.tree.makeFile(path, mode: 0o644)
+      _ = try await mount.tree.truncate(path, to: 1)
+      let node = try await mount.entry(.lookup(name: "f")).node
+      let reply = await mount.ask(.open(flags: O_RDONLY, clearsSetID: false), in: node, by: thread)
+      guard case .opened(let opened) = reply else { throw TestError("open") }
+      _ = await mount.ask(.release(opened.handle, flags: 0, flock: nil), in: node)
+      _ = try await mount.tree.truncate(path, to: 2)
+      for _ in 0..<2 { #expect(await mount.ask(.unlink(name: "f"), by: thread) == .failed(ESTALE)) }
+      #expect(await mount.ask(.unlink(name: "f"), by: thread) == .done)
+    }
+  }
+
   @Test("A new file takes two requests, its first read one, further reads none, and its removal one")
   func questions() async throws {
     try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in
