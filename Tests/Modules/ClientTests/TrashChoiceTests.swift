@@ -37,6 +37,12 @@ struct TrashChoiceTests {
     #expect(try self.tree(items, removed: nil).lastRemoval().map(\.id) == ["20", "30"])
   }
 
+  @Test("Closing a document in Office is not the last removal")
+  func officeLocks() throws {
+    let items = try [self.item("photo", 1), self.item("~$a.doc", 20), self.item(".~lock.a.odt#", 40)]
+    #expect(try self.tree(items, removed: nil).lastRemoval().map(\.id) == ["1"])
+  }
+
   @Test("The trash of a directory that was removed as a whole belongs to earlier removals")
   func whole() throws {
     #expect(try self.tree([self.item("a", 1)], removed: 2, present: ["b"]).lastRemoval().isEmpty)

@@ -18,11 +18,13 @@ struct RemovedTree: Sendable {
   let removed: Timestamp?
   let listings: [TreePath: TrashSearch.Listing]
 
-  /// The items of the last removal.
+  /// The items of the last removal. The lock files that Office has removed since then do not count.
   func lastRemoval() throws -> [TrashedFile] {
+    var all: [TrashedFile] = try self.items(entersWholeDirectories: false, where: { _ in true })
+    if self.removed == nil, let last = all.lastIndex(where: { !Self.isOfficeLock($0) }) { all = Array(all[...last]) }
     var (next, lastCreation) = (self.removed?.sinceEpoch, Int128.min)
     var start: Timestamp?
-    for file in try self.items(entersWholeDirectories: false, where: { _ in true }).reversed() {
+    for file in all.reversed() {
       let time = file.item.removed.sinceEpoch
       guard (next ?? time) - time <= Self.pauseMax, lastCreation < time + Self.timeResolution else { break }
       (next, start) = (time, file.item.removed)
@@ -31,8 +33,12 @@ struct RemovedTree: Sendable {
         lastCreation = max(lastCreation, created)
       }
     }
-    guard let start else { return [] }
-    return try self.items(entersWholeDirectories: false) { $0 >= start }
+    guard let start, let end = all.last?.item.removed else { return [] }
+    return try self.items(entersWholeDirectories: false) { $0 >= start && $0 <= end }
+  }
+
+  private static func isOfficeLock(_ file: TrashedFile) -> Bool {
+    file.entry.type == .file && ["~$", ".~lock."].contains { file.item.originalName.hasPrefix($0) }
   }
 
   /// The last removed file of each free name, if its time is wanted and its directory comes back. The oldest is first.
