@@ -48,8 +48,9 @@ struct UpdateCopyTests {
           chmod u+w t/closed; echo 5 > t/closed/new; chmod u-w t/closed; rm -f t/twin; echo 66 > t/twin
           test "$(copied put -r t /)" = "/t/closed/new /t/twin"
           btrpc stat /t/closed | grep 555
-          chmod u+w t/closed out/t/closed
           test "$(copied get -r /t out)" = "/t/closed/new /t/twin"; same
+          chmod u+w t/closed out/t/closed
+          btrpc mkdir /v; btrpc cp -r /t /v; btrpc cp -r /t /v; btrpc ls -l /v/t | grep dr-xr-xr-x
           test -z "$(copied put t/large /t; copied get /t/large out/t)"
           btrpc put --update t/a/f /t/one; test -z "$(copied put t/a/f /t/one)"
           if btrpc get --update /t/large /t/large out/t; then exit 1; fi

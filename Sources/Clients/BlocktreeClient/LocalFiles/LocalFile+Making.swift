@@ -145,6 +145,17 @@ extension LocalFile {
     self.withPath(path) { path in self.withPath(newPath) { Glibc.rename(path, $0) } }
   }
 
+  /// Gives or takes the owner's permission to write to a directory. Returns whether that has changed its mode.
+  package static func setWritable(_ isWritable: Bool, directory path: String) -> Bool {
+    self.withPath(path) { path in
+      var status = stat()
+      guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else { return false }
+      let mode: mode_t = status.st_mode & 0o7777
+      let wanted: mode_t = isWritable ? mode | S_IWUSR : mode & ~S_IWUSR
+      return wanted != mode && chmod(path, wanted) == 0
+    }
+  }
+
   /// Sets the times of a directory and, unless `keepsPermissions`, its permissions.
   package static func setPermissionsAndTimes(
     _ path: String, _ attributes: CopiedAttributes, keepsPermissions: Bool = false

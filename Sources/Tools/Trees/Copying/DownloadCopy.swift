@@ -59,6 +59,8 @@ package struct DownloadCopy: Sendable {
     let info: FileInfo
     /// Whether this command has created it.
     let isNew: Bool
+    /// Whether it was read-only like its original, and is writable during the copy.
+    let isOpened: Bool
   }
 
   /// The directories that get their times at the end, even after an outage. New ones also get their permissions then.
@@ -127,6 +129,7 @@ package struct DownloadCopy: Sendable {
     let failures = try await LocalFile.onThread {
       made.reversed().compactMap { directory in
         do {
+          if directory.isOpened { _ = LocalFile.setWritable(false, directory: directory.path) }
           try LocalFile.setPermissionsAndTimes(
             directory.path, CopiedAttributes(directory.info), keepsPermissions: !directory.isNew)
           return nil as (any Error)?
@@ -266,7 +269,12 @@ package struct DownloadCopy: Sendable {
       let listing: Result<[DirectoryEntry], any Error>? = item.listing ?? deferredSteps.listings.take(remote)
       // The user may have closed an existing directory, so it keeps its permissions.
       let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local, mode: info.mode) }
-      deferredSteps.directories.all.withLock { $0.append(Directory(path: local, info: info, isNew: isNew)) }
+      let isOpened: Bool =
+        if isNew || info.mode.rawValue & 0o200 != 0 { false } else {
+          try await LocalFile.onThread { LocalFile.setWritable(true, directory: local) }
+        }
+      let directory: Directory = Directory(path: local, info: info, isNew: isNew, isOpened: isOpened)
+      deferredSteps.directories.all.withLock { $0.append(directory) }
       let entries: [DirectoryEntry] = try await withErrorPath(remote.text) {
         if let listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
       }

@@ -51,10 +51,12 @@ package struct TreeCopy: Sendable {
     var tops: [BlocktreeClient.FileID] = []
   }
 
-  private struct NewDirectory: Sendable {
+  private struct UnfinishedDirectory: Sendable {
     let item: Item
     let original: FileInfo
-    let made: FileInfo
+    let copy: FileInfo
+    /// False for an existing directory that was read-only like its original, and is writable during the copy.
+    let isNew: Bool
   }
 
   /// Copies each source to its destination. A value can run only once. Throws only cancellation.
@@ -69,7 +71,7 @@ package struct TreeCopy: Sendable {
   }
 
   private func copy(_ pairs: [(source: RemotePath, destination: RemotePath)]) async throws {
-    var directories: [NewDirectory] = []
+    var directories: [UnfinishedDirectory] = []
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs: CopyJobs<Item> = CopyJobs(isUpload: true, streamCountMax: Self.streamCountMax) { items, sharesStream in
         _ = try await self.performTogether(items, sharesStream: sharesStream) { try await $0.copyFile($1) }
@@ -89,18 +91,21 @@ package struct TreeCopy: Sendable {
       try await jobs.waitForAll(in: &group)
     }
     // Deeper directories come first, because the mode of a directory may close it.
-    let levels: [Int: [NewDirectory]] = Dictionary(grouping: directories) { $0.item.destination.names.count }
+    let levels: [Int: [UnfinishedDirectory]] = Dictionary(grouping: directories) { $0.item.destination.names.count }
     for (_, level) in levels.sorted(by: { $0.key > $1.key }) {
-      _ = try await self.performTogether(level) { copy, directory in
+      _ = try await self.performTogether(level) { copy, directory -> Void in
+        guard directory.isNew else {
+          return try await copy.setMode(directory.copy.mode, of: directory.item.destination)
+        }
         let info: FileInfo = try await copy.copier.completeDirectory(
-          directory.made, at: directory.item.destination, like: directory.item.source, directory.original)
+          directory.copy, at: directory.item.destination, like: directory.item.source, directory.original)
         copy.report(.copied(directory.item.destination, info))
       }
     }
   }
 
   private func walk(
-    _ items: [Item], _ directories: inout [NewDirectory], _ jobs: inout CopyJobs<Item>,
+    _ items: [Item], _ directories: inout [UnfinishedDirectory], _ jobs: inout CopyJobs<Item>,
     _ group: inout CopyJobs<Item>.Group
   ) async throws {
     for item in items where !item.isDirectory {
@@ -114,7 +119,7 @@ package struct TreeCopy: Sendable {
     }
     for page in items.filter(\.isDirectory).pages {
       let opened = try await self.performTogether(page) { try await $0.openDirectory($1) }
-      directories += opened.compactMap(\.new)
+      directories += opened.compactMap(\.unfinished)
       try await self.walk(opened.flatMap(\.entries), &directories, &jobs, &group)
     }
   }
@@ -186,7 +191,7 @@ package struct TreeCopy: Sendable {
   }
 
   /// Lists a directory, and makes or finds its copy. Only the caller may use a new one until it is complete.
-  private func openDirectory(_ item: Item) async throws -> (new: NewDirectory?, entries: [Item]) {
+  private func openDirectory(_ item: Item) async throws -> (unfinished: UnfinishedDirectory?, entries: [Item]) {
     let info: FileInfo = try await self.describe(item)
     if item.tops.contains(info.id) { throw Self.intoItselfError(item.source) }
     let entries: [DirectoryEntry] = try await withErrorPath(item.source.text) {
@@ -194,6 +199,7 @@ package struct TreeCopy: Sendable {
       return try await self.client.list(item.source.text, includesInfo: true).reduce(into: []) { $0.append($1) }
     }
     var inside: Item = item
+    var isOpened: Bool = false
     let copy: FileInfo
     let mayMerge: Bool = self.mergesDirectories && !item.isInNewDirectory
     let existing: FileInfo? = mayMerge ? try await self.copier.existingFile(item.destination) : nil
@@ -205,6 +211,10 @@ package struct TreeCopy: Sendable {
       copy = present
       inside.shares = item.shares.entering(existing: present)
       inside.becomesPrivate = present.opensEntries(of: info)
+      if (present.mode.rawValue | info.mode.rawValue) & 0o200 == 0, present.owner == self.client.profile.person {
+        try await self.setMode(FileMode(rawValue: present.mode.rawValue | 0o200), of: item.destination)
+        isOpened = true
+      }
     } else {
       copy = try await withErrorPath(item.destination.text, isNew: true) {
         try await self.client.makeDirectory(item.destination.text, mode: 0o700)
@@ -218,7 +228,14 @@ package struct TreeCopy: Sendable {
       (next.isDirectory, next.size) = (entry.type == .directory, entry.info?.size)
       return next
     }
-    return (inside.isInNewDirectory ? NewDirectory(item: item, original: info, made: copy) : nil, items)
+    guard present == nil || isOpened else { return (nil, items) }
+    return (UnfinishedDirectory(item: item, original: info, copy: copy, isNew: present == nil), items)
+  }
+
+  private func setMode(_ mode: FileMode, of path: RemotePath) async throws {
+    _ = try await withErrorPath(path.text) {
+      try await self.client.setAttributes(path.text, AttributeChanges(mode: mode), followsLink: false)
+    }
   }
 
   private func copyFile(_ item: Item) async throws {
