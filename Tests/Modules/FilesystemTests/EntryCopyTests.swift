@@ -57,6 +57,18 @@ struct EntryCopyTests {
     }
   }
 
+  @Test("A rekey finishes although the site has lost a named file")
+  func rekey() async throws {
+    try await DelegatedSite.with { site in
+      let root: Filesystem = site.rootFilesystem
+      try await site.siteFilesystem.put("/site/file", [1])
+      let lost: FileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
+      try await Self.change("file", in: site) { $0.fileID = lost }
+      let task: TaskProgress = try await root.rekey(DelegatedSite.path, root.asOwner).task
+      #expect(try await root.rekey(task.record, task) == "")
+    }
+  }
+
   @Test("Keys above a cut-off site open no copy", arguments: [false, true])
   func readers(isCutOff: Bool) async throws {
     try await DelegatedSite.with { site in

@@ -126,7 +126,7 @@ extension KeyRotation {
       try await copies.replaceKey(of: file, from: present, to: next, &edit)
       return try await self.core.commit(&edit) == nil ? nil : true
     }
-    guard isPresent else { return }
+    guard isPresent else { return try await self.core.requireEntryRemoved(entry, from: directory) }
     // Only a key that opens the stored content may replace the present one.
     guard let content = try await self.core.newestRecord(entry.fileID)?.content.part,
       (try? FileKeys(next, content: content)) != nil

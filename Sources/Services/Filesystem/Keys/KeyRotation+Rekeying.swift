@@ -177,7 +177,12 @@ private struct RekeyRun {
     while let entries = try await self.nextEntries(of: &scan) {
       for entry in entries where entry.type != .credential {
         let child: InodeState
-        do throws(FilesystemError) { child = try await self.filesystem.state(of: entry) } catch {
+        do throws(FilesystemError) {
+          child = try await self.filesystem.state(of: entry)
+          if entry.fileID.generation != file.generation {
+            try await EntryCopies(core: self.filesystem).repairKey(of: entry.fileID, unless: child.key)
+          }
+        } catch {
           if Self.isCausedByConcurrentChange(error) {
             self.skippedNoChangingFile = false
           } else {
@@ -267,6 +272,8 @@ private struct RekeyRun {
     do throws(FilesystemError) {
       try await self.keys.rotateKey(CompromisedEntry(directory: directory, name: entry.name))
     } catch {
+      // A restored site lacks the files of later names, so their keys open nothing.
+      if error == .dataLoss(entry.fileID, .missing), entry.fileID.generation != directory.fileID.generation { return }
       if Self.isCausedByConcurrentChange(error) {
         self.skippedNoChangingFile = false
       } else {
