@@ -304,7 +304,9 @@ extension MountedTree {
     if let handle, let opening = self.state.withLock({ $0.files[handle] }) {
       if size == 0 { try await self.keepContent(beforeEmptying: opening, by: thread) }
       let change = OpenFileChange()
-      return try await opening.file.use { try await $0.truncate(to: size, as: change) }
+      let info: FileInfo = try await opening.file.use { try await $0.truncate(to: size, as: change) }
+      opening.formerContent?.recordChange(info)
+      return info
     }
     return try await self.tree.truncate(try self.path(of: node), to: size)
   }

@@ -252,7 +252,8 @@ extension MountedTree {
     }
     let store: WriteQueue.Store = { bytes, change, former in
       guard let formerContent else {
-        return try await self.storePendingWrite(bytes, in: file, as: change, after: former)
+        _ = try await self.storePendingWrite(bytes, in: file, as: change, after: former)
+        return
       }
       try await formerContent.recordingResult {
         try await self.storePendingWrite(bytes, in: file, as: change, after: former)
@@ -420,10 +421,11 @@ extension MountedTree {
     guard mode == 0 else { throw MountErrno(EOPNOTSUPP) }
     let (end, overflows) = offset.addingReportingOverflow(byteCount)
     guard !overflows, end > 0 else { throw MountErrno(EFBIG) }
-    let file = try self.opening(handle).file
+    let opening: Opening = try self.opening(handle)
     await self.waitForWrites(node)
     let (change, asked) = (OpenFileChange(), ContinuousClock.now)
-    let info = try await file.use { try await $0.enlarge(to: end, as: change) }
+    let info = try await opening.file.use { try await $0.enlarge(to: end, as: change) }
+    opening.formerContent?.recordChange(info)
     self.recordNewVersion(info)
     self.timedLeases?.recordChange(info, asked: asked)
     // The kernel would assume zeros in the new part, and keep the page with the former end of the file.

@@ -43,17 +43,17 @@ extension MountedTree {
   /// Stores the buffered bytes of a file in one step; see ``WriteQueue/Store``.
   func storePendingWrite(
     _ bytes: PendingWrite, in file: ReopenableFile<Tree.File>, as change: OpenFileChange, after former: OpenFileChange?
-  ) async throws {
+  ) async throws -> FileInfo {
     var attributes = bytes.attributes
     // Programs that have the file open must be able to continue, even if the new mode forbids it.
     if attributes.mode != nil { await self.registerOpeningsInDomain(file.node) }
     do {
-      try await self.writeToDomain(bytes, setting: attributes, in: file, as: change, after: former)
+      return try await self.writeToDomain(bytes, setting: attributes, in: file, as: change, after: former)
     } catch let error as BlocktreeError where error.reason == .permissionDenied && attributes.mode != nil {
       // The file was given to another owner meanwhile. Store its bytes anyway, without the mode. They are written only
       // once, because it is the same change.
       attributes.mode = nil
-      try await self.writeToDomain(bytes, setting: attributes, in: file, as: change, after: former)
+      _ = try await self.writeToDomain(bytes, setting: attributes, in: file, as: change, after: former)
       throw MountErrno(EPERM)
     } catch let error as BlocktreeError where error.reason != .outOfOrder {
       // The program was told that the mode is set, and may write more after the error. If no process can be reached,
@@ -68,7 +68,7 @@ extension MountedTree {
   private func writeToDomain(
     _ bytes: PendingWrite, setting attributes: WrittenAttributes, in file: ReopenableFile<Tree.File>,
     as change: OpenFileChange, after former: OpenFileChange?
-  ) async throws {
+  ) async throws -> FileInfo {
     let asked = ContinuousClock.now
     do {
       let info = try await file.use {
@@ -76,6 +76,7 @@ extension MountedTree {
       }
       self.recordNewVersion(info)
       self.timedLeases?.recordChange(info, asked: asked)
+      return info
     } catch {
       // The write may have been done, or may still be done.
       self.dropFromCache(file.node)

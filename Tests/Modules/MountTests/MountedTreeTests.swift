@@ -337,6 +337,26 @@ struct MountedTreeTests {
       #expect(try mount.tree.content("/f") == Array("old text".utf8))
       #expect(try mount.tree.info("/f").modified == modified)
 
+      // Another program saves the file before the refused one closes it.
+      let slow = try await mount.open(first.node, O_WRONLY | O_TRUNC)
+      let quick = try await mount.open(first.node, O_WRONLY | O_TRUNC)
+      try await mount.write(quick, "saved", at: 0)
+      _ = await mount.ask(.release(quick.handle, flags: O_WRONLY, flock: nil), in: quick.node)
+      try await eventually { mount.tree.openCount == 1 }
+      mount.tree.fail("file.write", refusal)
+      try await mount.write(slow, "a new and longer text", at: 0)
+      #expect(try await close(slow) == .failed(EDQUOT))
+      #expect(try mount.tree.content("/f") == Array("saved".utf8))
+
+      // The first part of this save fits.
+      let partial = try await mount.open(first.node, O_WRONLY | O_TRUNC)
+      try await mount.write(partial, "a new ", at: 0)
+      #expect(await mount.ask(.fsync(partial.handle, dataOnly: false), in: partial.node) == .done)
+      mount.tree.fail("file.write", refusal)
+      try await mount.write(partial, "and longer text", at: 6)
+      #expect(try await close(partial) == .failed(EDQUOT))
+      #expect(try mount.tree.content("/f") == Array("saved".utf8))
+
       // This program writes something shorter after the error.
       let continued = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       mount.tree.fail("file.write", refusal)

@@ -18,6 +18,8 @@ final class FormerContent: Sendable {
     var refusal: BlocktreeError?
     /// Nil if no content was kept.
     var emptiedAt: ContinuousClock.Instant?
+    /// The file after the latest change through this opening.
+    var lastChange: FileInfo?
     var hasWrites: Bool = false
     var isRestored: Bool = false
   }
@@ -48,14 +50,14 @@ final class FormerContent: Sendable {
   deinit { _ = self.take() }
 
   /// Stores new content with the given function, and notes whether there was space for it.
-  func recordingResult(_ store: () async throws -> Void) async throws {
+  func recordingResult(_ store: () async throws -> FileInfo) async throws {
     let (refusal, isRestored) = self.state.withLock { state -> (BlocktreeError?, Bool) in
       state.hasWrites = true
       return (state.refusal, state.isRestored)
     }
     // Further programs that share the opening would write into the former content.
     if isRestored, let refusal { throw refusal }
-    do { try await store() } catch {
+    do { self.recordChange(try await store()) } catch {
       if let error = error as? BlocktreeError, [.limitReached, .noSpace].contains(error.reason) {
         self.state.withLock { $0.refusal = error }
       }
@@ -63,6 +65,16 @@ final class FormerContent: Sendable {
     }
     // The program has continued after the error, so its content counts.
     if refusal != nil { _ = self.take() }
+  }
+
+  func recordChange(_ info: FileInfo) {
+    // Answers can arrive out of order.
+    self.state.withLock { if info.version >= $0.lastChange?.version ?? 0 { $0.lastChange = info } }
+  }
+
+  /// Whether the file has no content that was stored after this opening's last change.
+  func mayOverwrite(_ present: FileInfo) -> Bool {
+    present.size == 0 || self.state.withLock { $0.lastChange?.hasSameBytes(as: present) ?? false }
   }
 
   /// Returns the content, once, if there was no space for the new one.
@@ -168,6 +180,8 @@ extension MountedTree {
     else { return }
     let bytes: [UInt8] = content.bytes
     do {
+      let present: FileInfo = try await opening.file.use { try await $0.describe() }
+      guard formerContent.mayOverwrite(present) else { return }
       let asked = ContinuousClock.now
       var restored: FileInfo?
       for start in stride(from: 0, to: bytes.count, by: MountLimits.transferByteCountMax) {
