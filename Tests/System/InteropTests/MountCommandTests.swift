@@ -199,6 +199,21 @@ struct MountCommandTests {
     }
   }
 
+  @Test("put -r and get -r leave out their destination if a mounted folder puts it inside the source")
+  func copyIntoItself() async throws {
+    try await self.bash.succeed("btrpc mkdir -p /loop/a/b/c; echo x | btrpc put - /loop/a/f")
+    try await self.mounted(
+      "/loop", "",
+      """
+      (! timeout 20 btrpc put -r m/a /loop/a/b/c/up 2> errors)
+      grep --quiet 'into itself' errors
+      cmp m/a/f m/a/b/c/up/f
+      (! timeout 20 btrpc get -r /loop/a m/a/b/c/down 2> errors)
+      grep --quiet 'into itself' errors
+      cmp m/a/f m/a/b/c/down/f
+      """)
+  }
+
   @Test("btrpc warns of folders that show the same files, and programs cannot replace a file by itself")
   func twoFolders() async throws {
     try await self.bash.succeed("btrpc mkdir /two; btrpc mkdir /two/photos; mkdir -p two")

@@ -11,8 +11,8 @@ internal import Support
 package enum LocalFile {
   /// Identifies a file independently of its names.
   package struct Identity: Hashable, Sendable {
-    let device: UInt64
-    let number: UInt64
+    package let device: UInt64
+    package let number: UInt64
   }
 
   /// The metadata of a local file, from `lstat`, `stat` or `fstat`.

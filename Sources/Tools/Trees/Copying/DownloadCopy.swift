@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import BlocktreeClient
+package import BlocktreeClient
 private import Synchronization
 
 /// Copies file trees from the domain, or from a backup of it, to this machine. One task walks the tree, and several
@@ -15,6 +15,8 @@ package struct DownloadCopy: Sendable {
   let keepsAttributes: Bool
   /// Whether to replace existing files of this machine. Otherwise, each is reported as an error.
   let replacesFiles: Bool
+  /// Whether a local file is a file of the domain, in a mounted folder.
+  package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// The files written by this copy. Another file with the same local name must not overwrite them.
   let written = OverwriteProtectedFiles()
   /// Nil unless files of the same size and time are skipped.
@@ -52,6 +54,8 @@ package struct DownloadCopy: Sendable {
     var isLinked: Bool = false
     /// The result of listing a named directory beside describing it; nil if that was not tried.
     var listing: Result<[DirectoryEntry], any Error>?
+    /// The destinations of the directories above.
+    var enclosingCopies: [LocalFile.Identity] = []
   }
 
   private struct Directory {
@@ -267,8 +271,14 @@ package struct DownloadCopy: Sendable {
     case .directory:
       guard self.isRecursive else { throw Self.isDirectory(remote) }
       let listing: Result<[DirectoryEntry], any Error>? = item.listing ?? deferredSteps.listings.take(remote)
+      if item.enclosingCopies.contains(where: { self.isSameFile($0, info.id) }) {
+        throw CommandFailure("\(remote): this is the destination in a mounted folder; it was not copied into itself")
+      }
       // The user may have closed an existing directory, so it keeps its permissions.
-      let isNew = try await LocalFile.onThread { try self.written.makeDirectory(local, mode: info.mode) }
+      let (isNew, identity): (Bool, LocalFile.Identity) = try await LocalFile.onThread {
+        (try self.written.makeDirectory(local, mode: info.mode), try LocalFile.describe(local).identity)
+      }
+      let enclosingCopies: [LocalFile.Identity] = item.enclosingCopies + [identity]
       let isOpened: Bool =
         if isNew || info.mode.rawValue & 0o200 != 0 { false } else {
           try await LocalFile.onThread { LocalFile.setWritable(true, directory: local) }
@@ -282,7 +292,7 @@ package struct DownloadCopy: Sendable {
         let items: [Item] = page.map {
           Item(
             remote: remote.appending($0.name), local: LocalPath.join(local, $0.name),
-            info: $0.info.map { .success($0) }, isNamed: false)
+            info: $0.info.map { .success($0) }, isNamed: false, enclosingCopies: enclosingCopies)
         }
         if let client = self.source.batchClient {
           await deferredSteps.listings.list(below: page, of: remote, client, self.results.outages)

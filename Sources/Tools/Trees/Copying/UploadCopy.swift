@@ -15,6 +15,8 @@ package struct UploadCopy: Sendable {
   let keepsAttributes: Bool
   /// Whether to skip files that have the same size and time at the destination.
   let skipsUnchanged: Bool
+  /// Whether a local file is a file of the domain, in a mounted folder.
+  package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
   private let copiedNames = CopiedNames()
@@ -99,6 +101,8 @@ package struct UploadCopy: Sendable {
     var directories: [(item: Item, info: FileInfo)] = []
     /// The directories whose mode or entries this copy may have changed.
     var openedDirectories: Set<RemotePath> = []
+    /// The destinations of the directories above the current item.
+    var enclosingCopies: [FileID] = []
     /// The names of each file that has several.
     var linkedNames: [LocalFile.Identity: [Item]] = [:]
     var pendingHardLinks: [(first: Item, others: [Item])] = []
@@ -309,6 +313,11 @@ package struct UploadCopy: Sendable {
     let (info, isNew) = try await withErrorPath(item.remote.text, isNew: true) {
       if let creation = item.creation { try creation.get() } else { try await self.makeDirectory(item) }
     }
+    if deferredSteps.enclosingCopies.contains(where: { self.isSameFile(item.description.identity, $0) }) {
+      throw CommandFailure("\(item.local): this is the destination in a mounted folder; it was not copied into itself")
+    }
+    deferredSteps.enclosingCopies.append(info.id)
+    defer { deferredSteps.enclosingCopies.removeLast() }
     deferredSteps.directories.append((item, info))
     var isOpen: Bool = !(item.isPresentDirectory && item.hasPresentMode)
     defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }

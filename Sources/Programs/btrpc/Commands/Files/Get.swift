@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import Mount
 
 /// `btrpc get`
 struct Get: ClientCommand {
@@ -115,10 +116,11 @@ struct Get: ClientCommand {
     let total = isOneFile && !self.quiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
     let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: self.quiet)
     defer { progress.finish() }
-    let copy = DownloadCopy(
+    var copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
       followsNamedLinks: !self.recursive, keepsAttributes: self.preserve || self.recursive || self.update,
       skipsUnchanged: self.update)
+    if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
     if isOneFile, !self.update { return try await copy.run(file: pairs[0].remote, to: pairs[0].local) }
     try await copy.run(pairs)
   }

@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import Mount
 
 /// `btrpc put`
 struct Put: ClientCommand {
@@ -103,9 +104,10 @@ struct Put: ClientCommand {
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
-      let copy = UploadCopy(
+      var copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
         keepsAttributes: self.preserve || self.recursive || self.update, skipsUnchanged: self.update)
+      if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
       try await copy.run(
         sources.map { source in
           if intoDirectory, let name = LocalPath.name(of: source) {
