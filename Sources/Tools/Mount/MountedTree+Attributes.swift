@@ -120,7 +120,8 @@ extension MountedTree {
       inode: info.id.inodeNumber, mode: mode, linkCount: info.posixLinkCount, uid: uid, gid: gid, device: device,
       size: linkTarget.map { UInt64($0.count) } ?? info.size,
       blockCount: (info.storedByteCount - min(info.holeByteCount, info.storedByteCount)) / 512,
-      accessed: FUSETime(info.accessed), modified: FUSETime(info.modified), changed: FUSETime(info.changed))
+      accessed: FUSETime(info.accessed), modified: FUSETime(info.modified),
+      changed: FUSETime(self.tree.deferredChanges?.changeTime(of: info) ?? info.changed))
   }
 
   /// The target of a symbolic link as shown here, because programs rely on its length. Nil for other files.

@@ -214,6 +214,21 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("storing a deferred file keeps its ctime, which git compares")
+  func deferredChangeTime() async throws {
+    try await self.bash.succeed("btrpc mkdir /ctime")
+    try await self.mounted(
+      "/ctime", "--defer",
+      """
+      for name in a b c; do echo x > m/$name; done
+      before=$(stat --format %z m/c)
+      sync m
+      test "$(stat --cached never --format %z m/c)" = "$before"
+      btrpc chmod 400 /ctime/c
+      test "$(stat --format %z m/c)" != "$before"
+      """)
+  }
+
   @Test("btrpc warns of folders that show the same files, and programs cannot replace a file by itself")
   func twoFolders() async throws {
     try await self.bash.succeed("btrpc mkdir /two; btrpc mkdir /two/photos; mkdir -p two")

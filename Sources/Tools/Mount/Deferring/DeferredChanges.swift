@@ -41,6 +41,7 @@ package final class DeferredChanges: Sendable {
     /// The results for files that are still open.
     var outcomes: [FileID: DeferredFileWriter.Outcome] = [:]
     var ids: ReservedFileIDs = ReservedFileIDs()
+    var changeTimes: ShownChangeTimes = ShownChangeTimes()
     var byteCount: Int = 0
     /// The number of files that were created since the last batch.
     var recentCount: Int = 0
@@ -118,6 +119,9 @@ package final class DeferredChanges: Sendable {
     (entry.id, entry.info) = (self.withIDs { $0.shown(stored.id) }, stored.info.map(self.shown))
     return entry
   }
+
+  /// The `ctime` for programs. Descriptions keep the stored time, because it identifies their version.
+  func changeTime(of info: FileInfo) -> Timestamp { self.state.withLock { $0.changeTimes.time(of: info) } }
 
   // MARK: Changing
 
@@ -276,6 +280,7 @@ package final class DeferredChanges: Sendable {
     }
     self.updateAndWake { state in
       if let stored = outcome.id { state.ids.record(id, storedAs: stored) }
+      if let time = outcome.changed { state.changeTimes.record(file.content.info, storedAt: time) }
       if state.files.removeValue(forKey: id)?.isOpen == true {
         state.outcomes[id] = outcome
       } else if let opening = outcome.opening {

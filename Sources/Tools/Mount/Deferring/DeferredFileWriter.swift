@@ -8,6 +8,8 @@ struct DeferredFileWriter: Sendable {
   struct Outcome: Sendable {
     /// The id in the domain; nil if the file was not stored.
     var id: FileID?
+    /// The `ctime` in the domain; nil if the file was not stored.
+    var changed: Timestamp?
     /// Nil if the file was closed before, or could not be opened.
     var opening: (any DomainFile)?
     /// The error for programs, and its consequence for the log.
@@ -38,7 +40,7 @@ struct DeferredFileWriter: Sendable {
     } catch {
       return Outcome(failure: (error, "data written to \(self.path) is lost"), hasName: false)
     }
-    outcome.id = info.id
+    (outcome.id, outcome.changed) = (info.id, info.changed)
     let stored = PathAndFileID(path.path, .init(info.id), isLost: path.hasStalePath)
     if self.isOpen { outcome.opening = try? await self.tree.open(stored, writes: true, creation: nil) }
     let wanted: PreparedFile = self.content.prepared
@@ -46,7 +48,7 @@ struct DeferredFileWriter: Sendable {
       mode: wanted.mode == info.mode ? nil : wanted.mode, group: wanted.group == info.group ? nil : wanted.group,
       accessed: wanted.accessed == info.accessed ? nil : wanted.accessed)
     if missing == AttributeChanges() { return outcome }
-    do { _ = try await self.tree.setAttributes(stored, missing) } catch {
+    do { outcome.changed = try await self.tree.setAttributes(stored, missing).changed } catch {
       outcome.failure = outcome.failure ?? (error, "attributes of \(path) are lost")
     }
     return outcome
