@@ -4,6 +4,7 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Inodes
 internal import SwiftProtobuf
+internal import Transport
 internal import Trust
 
 /// A store of backups that share their common data. Each backup can be restored separately.
@@ -176,17 +177,13 @@ package struct BackupStore: Sendable {
     _ cluster: ClusterClient, suspects: [String] = [], progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> AddedBackup {
     try await BackupHealing(self, suspects: suspects).prepare()
-    var sink = BackupSink(self, isRepairing: false, progress: progress)
-    var backup = try await cluster.backup(to: sink)
-    var writtenByteCount = await sink.newByteCount
+    var counts: (processed: UInt64, written: UInt64) = (0, 0)
+    var backup: StoredBackup = try await self.receive(from: cluster, isRepairing: false, &counts, progress)
     if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupFormat.outlineFormatLevel {
       do {
         backup = try await self.addingItemDigest(to: backup)
       } catch let error as BlocktreeError where error.isBackupDamage {
-        let processed = await sink.byteCount
-        sink = BackupSink(self, isRepairing: true) { progress?(processed + $0) }
-        backup = try await cluster.backup(to: sink)
-        writtenByteCount += await sink.newByteCount
+        backup = try await self.receive(from: cluster, isRepairing: true, &counts, progress)
       }
     }
     // Write the backup's file only after all its pieces are durable.
@@ -194,10 +191,31 @@ package struct BackupStore: Sendable {
     let id = try await self.unusedID(backup.summary)
     try await self.location.write(try backup.encodedDescription(), to: id + Self.suffix)
     try await self.location.makeWritesDurable()
-    var added = AddedBackup(id: id, summary: backup.summary, writtenByteCount: writtenByteCount)
+    var added = AddedBackup(id: id, summary: backup.summary, writtenByteCount: counts.written)
     if backup.trailer.hasReadByteCount { added.readByteCount = backup.trailer.readByteCount }
     added.damagedBackups = try await BackupHealing(self).finish()
     return added
+  }
+
+  /// Stores the pieces of a backup, and adds their bytes to `counts`. After an interruption, it starts again with a new
+  /// snapshot, and reuses the stored pieces.
+  private func receive(
+    from cluster: ClusterClient, isRepairing: Bool, _ counts: inout (processed: UInt64, written: UInt64),
+    _ progress: (@Sendable (UInt64) -> Void)?
+  ) async throws -> StoredBackup {
+    var restarts: BackupRestarts = BackupRestarts()
+    while true {
+      let former: UInt64 = counts.processed
+      let sink: BackupSink = BackupSink(self, isRepairing: isRepairing) { progress?(former + $0) }
+      var backup: StoredBackup?
+      do { backup = try await cluster.backup(to: sink) } catch let error as BlocktreeError {
+        let hasBegun: Bool = await sink.byteCount > 0
+        guard restarts.allowsRestart(after: error, hasBegun: hasBegun, now: .now) else { throw error }
+      }
+      counts.processed += await sink.byteCount
+      counts.written += await sink.newByteCount
+      if let backup { return backup }
+    }
   }
 
   /// Adds the digest of the whole items, without which earlier releases cannot restore a backup. Reads all pieces,
