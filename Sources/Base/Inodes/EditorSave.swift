@@ -16,6 +16,8 @@ package enum EditorSave {
   ]
   /// macOS appends this and random characters.
   private static let macOSMarker: String = ".sb-"
+  /// `rclone bisync` adds this and a number to the version that loses a conflict.
+  private static let conflictMarker: String = "conflict"
 
   /// Whether two times, in nanoseconds, can belong to one save.
   package static func areClose(_ one: Int64, _ other: Int64) -> Bool {
@@ -40,6 +42,17 @@ package enum EditorSave {
   /// The document that macOS saves through a file or folder, such as `a.rtf` for `a.rtf.sb-1f-Ab`.
   package static func document(ofMacOSTemporary name: String) -> Substring? {
     name.lastIndex(of: ".").flatMap { name[$0...].hasPrefix(Self.macOSMarker) ? name[..<$0] : nil }
+  }
+
+  /// The document of which a file is a conflicting version, such as `a.txt` for `a.conflict1.txt`.
+  package static func document(ofConflictCopy name: String) -> String? {
+    var parts: [Substring] = name.split(separator: ".", omittingEmptySubsequences: false)
+    let index: Int? = parts.dropFirst().lastIndex { (part: Substring) -> Bool in
+      part.hasPrefix(Self.conflictMarker) && UInt(part.dropFirst(Self.conflictMarker.count)) != nil
+    }
+    guard let index else { return nil }
+    parts.remove(at: index)
+    return parts.allSatisfy(\.isEmpty) ? nil : parts.joined(separator: ".")
   }
 
   private static func stem(ofTemporary name: String) -> Substring? {

@@ -12,14 +12,15 @@ package struct InheritedAccess: Sendable {
     (self.former, self.inheritance) = (former, inheritance)
   }
 
-  /// The rules for a temporary file: those of the file that it will replace. Nil for other names, and if everyone may
-  /// read that file.
+  /// The rules for a temporary file or a conflicting version: those of its document. Nil for other names, and if
+  /// everyone may read the document.
   ///
   /// - Parameter sibling: describes a name in the same directory.
   package static func forTemporaryFile(
     named name: String, sibling: (String) async throws -> FileInfo?
   ) async rethrows -> InheritedAccess? {
-    for original in EditorSave.originalNames(ofTemporary: name) {
+    let conflicting: [String] = Self.document(ofConflictCopy: name).map { [$0] } ?? []
+    for original in conflicting + EditorSave.originalNames(ofTemporary: name) {
       if let info = try await sibling(original), info.type == .file, info.initialCopyMode.rawValue & 0o004 == 0 {
         return InheritedAccess(from: info, .all)
       }
@@ -31,6 +32,9 @@ package struct InheritedAccess: Sendable {
   package static func document(ofMacOSTemporary name: String) -> String? {
     EditorSave.document(ofMacOSTemporary: name).map { String($0) }
   }
+
+  /// The name of the document whose rules apply to a conflicting version; nil for other names.
+  package static func document(ofConflictCopy name: String) -> String? { EditorSave.document(ofConflictCopy: name) }
 
   /// The changes for a file that has rules of its own; nil if nothing changes.
   package func changes(for info: FileInfo) -> AttributeChanges? {

@@ -43,8 +43,10 @@ final class FormerFiles: Sendable {
     let isByMacOS: Bool = [path, path.parent ?? .root].contains {
       $0.macOSDocument.map { Location($0) } == Location(original)
     }
-    let isByWindows: Bool = path.parent == original.parent && path.name?.lowercased().hasSuffix(".tmp") == true
-    guard isByMacOS || isByWindows && info.type == .file else { return }
+    let isByWindows: Bool = path.name?.lowercased().hasSuffix(".tmp") == true
+    let isByRclone: Bool = InheritedAccess.document(ofConflictCopy: path.name ?? "") == original.name
+    let isSiblingFile: Bool = path.parent == original.parent && info.type == .file
+    guard isByMacOS || isSiblingFile && (isByWindows || isByRclone) else { return }
     let aside: Aside = Aside(original: original, path: path, info: info)
     self.asides.withLock { $0.insert(aside, for: Location(original), byteCount: 1) }
   }

@@ -136,7 +136,9 @@ struct ProgramSaves: Sendable {
     return try await InheritedAccess.forTemporaryFile(named: name) { original in
       do {
         let stored: WebPath = try await self.names.stored(parent.appending(original))
-        return self.listingOwner(of: try await self.client.stat(stored.text, followsLink: false))
+        var info: FileInfo? = try await self.client.statIfExists(stored, followsLink: false)
+        if info == nil { info = try await self.aside(of: stored)?.info }
+        return info.map { self.listingOwner(of: $0) }
       } catch let error where LookupFailure(error) != .unknown {
         return nil
       }

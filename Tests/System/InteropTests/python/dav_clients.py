@@ -233,6 +233,18 @@ SEQUENCES = {
         GET a 200 | has bob$
         DELETE a 204 | {rclone} | X-Sync-Run: 2
     """,
+    "unshared-rclone-conflicts": """
+        PUT a.tar.gz 201 | body one
+        $ chmod 600 {dir}/a.tar.gz
+        PUT a.conflict1.tar.gz 201 | {rclone} | body two
+        bob GET a.conflict1.tar.gz 403
+        PUT a.conflicts.tar.gz 201
+        bob GET a.conflicts.tar.gz 200
+        MOVE a.tar.gz 201 | {rclone} | to a.conflict3.tar.gz
+        PUT a.conflict2.tar.gz 201 | {rclone} | body three
+        bob GET a.conflict2.tar.gz 403
+        PUT .conflict1 201
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
