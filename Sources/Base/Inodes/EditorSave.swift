@@ -35,7 +35,7 @@ package enum EditorSave {
 
   /// Whether a renamed file is still a document of the same type, so that the rename is the user's own.
   package static func isDocument(_ name: String, renamedFrom former: String) -> Bool {
-    guard let dot = former.lastIndex(of: ".") else { return false }
+    guard let dot = former.lastIndex(of: "."), self.document(ofConflictCopy: name) != former else { return false }
     return name.hasSuffix(former[dot...]) && name.first != "." && name.first != "~"
   }
 

@@ -211,6 +211,9 @@ struct WebLinksTests {
         try await run(save)
         #expect(try await made.opens(in: files), "\(save)")
       }
+      let conflicting = try await link("/t/f.a")
+      try await run("mv f.a f.conflict1.a,put f.a,rm f.conflict1.a")
+      #expect(try await conflicting.opens(in: files))
       for end in [
         "put n,wait,rm f.a,mv n f.a", "other n,rm f.a,mv n f.a", "put n,mv f.a d/y,mv n f.a",
         "rm f.a,put f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x,other f.a",
