@@ -245,6 +245,13 @@ SEQUENCES = {
         bob GET a.conflict2.tar.gz 403
         PUT .conflict1 201
     """,
+    "rclone-runs-share-a-conflict": """
+        PUT a 201 | body one
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 3 | Depth: 1
+        bob PUT a.conflict1 201 | body bob
+        MOVE a 412 | {rclone} | X-Sync-Run: 3 | to a.conflict1
+        MOVE a 201 | {rclone} | X-Sync-Run: 3 | to a.conflict2
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
