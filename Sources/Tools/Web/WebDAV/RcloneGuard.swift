@@ -70,6 +70,9 @@ final class RcloneGuard: Sendable {
       return .response(
         .plain(.conflict, "Not removed: two Unicode forms name this one folder. Use one form, and wait five minutes."))
     }
+    if runStart != nil, path.meansDirectory, let refusal = await Self.refusal(toRemoveFolder: path, dav.site) {
+      return .response(refusal)
+    }
     var request: RequestHead = request
     if let runStart, !path.meansDirectory {
       let file: Lookup = await Self.file(at: path, dav.site)
@@ -156,6 +159,20 @@ final class RcloneGuard: Sendable {
     case .failure(let error) where LookupFailure(error) == .unknown:
       .plain(HTTPResponse.Status(error), "The file could not be checked for changes.")
     case .success, .failure: nil
+    }
+  }
+
+  /// A run removes only folders that it has found empty, but DELETE would include the files that have arrived since.
+  private static func refusal(toRemoveFolder path: WebPath, _ site: WebSite) async -> Response? {
+    do {
+      let stored: WebPath = try await site.names.stored(path)
+      // Listings leave out symbolic links without a target.
+      for try await entry in site.client.list(stored.text) where entry.type != .symbolicLink {
+        return .plain(.preconditionFailed, "The folder is not empty. The next run keeps its new files.")
+      }
+      return nil
+    } catch {
+      return .plain(HTTPResponse.Status(error), "The folder could not be checked for new files.")
     }
   }
 

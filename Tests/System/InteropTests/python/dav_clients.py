@@ -252,6 +252,15 @@ SEQUENCES = {
         MOVE a 412 | {rclone} | X-Sync-Run: 3 | to a.conflict1
         MOVE a 201 | {rclone} | X-Sync-Run: 3 | to a.conflict2
     """,
+    "rclone-removes-an-empty-folder": """
+        MKCOL a 201
+        $ ln -s missing {dir}/a/link
+        PROPFIND a/ 207 | {rclone} | X-Sync-Run: 4 | Depth: 1
+        bob PUT a/b 201 | body bob
+        DELETE a/ 412 | {rclone} | X-Sync-Run: 4
+        bob DELETE a/b 204
+        DELETE a/ 204 | {rclone} | X-Sync-Run: 4
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
